@@ -69,8 +69,8 @@ users: []
 #    acls: ["produce,consume topic shop- group shop- --prefixed"]
 
 # The topics of 'ottla topics apply'. Each upgrade removes their settings that are not listed here.
-# A change that may delete records, such as a shorter retention, fails the upgrade. To confirm it,
-# run this, and upgrade again:
+# A change that may lose data, such as a shorter retention or more partitions for records with keys,
+# fails the upgrade. To confirm it, run this, and upgrade again:
 #   kubectl exec NAME-0 -- ottla topics apply /etc/ottla/config/topics.json --execute --yes
 topics: []
 #  - {name: shop-orders, partitions: 6, configs: {retention.ms: 30d}}

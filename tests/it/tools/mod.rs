@@ -18,6 +18,7 @@ mod completion;
 mod configs;
 mod connect_internal_topics;
 mod connect_to;
+mod consent;
 mod console_consumer;
 mod console_producer;
 mod console_share_consumer;

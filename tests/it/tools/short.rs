@@ -576,6 +576,7 @@ async fn profile_restrictions_apply_to_every_mutating_command() {
     .await;
 
     for line in [
+        "topics create u",
         "topics alter t -p 2",
         "topics delete t",
         "produce t",
@@ -604,7 +605,7 @@ async fn a_key_may_have_the_name_of_a_deserializer() {
 }
 
 #[tokio::test]
-async fn destructive_commands_prompt_only_on_a_terminal() {
+async fn destructive_commands_prompt_on_a_terminal() {
     let broker = Broker::start_with(&["--ephemeral"]);
     let typed =
         async |words: &str, keys: &str| on_terminal(ottla(&broker, words).command, 200, keys).await;
@@ -614,6 +615,9 @@ async fn destructive_commands_prompt_only_on_a_terminal() {
         "topics create users -c cleanup.policy=compact -c retention.ms=-1",
     )
     .await;
+    for topic in ["orders", "users"] {
+        run_ok(ottla(&broker, &format!("produce {topic} -k key")).input(b"x\n")).await;
+    }
 
     let state = async || {
         [
@@ -633,14 +637,17 @@ async fn destructive_commands_prompt_only_on_a_terminal() {
             "retention.bytes the brokers may delete",
         ),
         (
-            "configs set topic users cleanup.policy=delete",
+            "configs set topic users cleanup.policy=delete retention.ms=1d",
             "has cleanup.policy=compact",
         ),
         (
-            "configs set topic users --append-config cleanup.policy=delete",
+            "configs set topic orders --append-config cleanup.policy=compact",
             "may delete",
         ),
-        ("configs unset topic users retention.ms", "may delete"),
+        (
+            "configs --alter --topic orders --add-config retention.ms=3d",
+            "and up to 1 record",
+        ),
         (
             "configs set broker 1 log.retention.ms=1h",
             "Change broker 1?",
@@ -658,7 +665,7 @@ async fn destructive_commands_prompt_only_on_a_terminal() {
             "Change topic 'orders' and topic 'users'?",
         ),
         (
-            "topics alter users --delete-config cleanup.policy",
+            "topics alter users --delete-config cleanup.policy --delete-config retention.ms",
             "may delete",
         ),
         ("topics alter connect-configs -p 2", "Kafka Connect keeps"),
@@ -677,10 +684,7 @@ async fn destructive_commands_prompt_only_on_a_terminal() {
     assert_eq!(state().await, before);
     for words in [
         "configs set topic orders retention.ms=30d",
-        "configs set topic orders retention.ms=5d --dry-run",
         "configs set topic orders retention.ms=4d --yes",
-        "configs --alter --topic orders --add-config retention.ms=3d",
-        "topics --alter --topic orders --config retention.ms=2d",
     ] {
         let shown = typed(words, "").await;
         assert!(
@@ -693,13 +697,5 @@ async fn destructive_commands_prompt_only_on_a_terminal() {
         typed("configs set topic orders retention.ms=1d", "y\n")
             .await
             .contains("Completed updating")
-    );
-
-    let output = ottla(&broker, "configs set topic orders retention.ms=7")
-        .output()
-        .await;
-    assert!(
-        output.status.success() && output.stderr.is_empty(),
-        "{output:?}"
     );
 }

@@ -322,6 +322,7 @@ async fn more_partitions_cause_a_warning_unless_the_state_is_behind_a_repartitio
     let mut connection = streams::connect(&broker);
     connection.create_topic("in", 2);
     connection.create_topic("clicks", 2);
+    connection.create_topic("app-store-changelog", 2);
 
     // Beside the store on `in`, the application groups `clicks` by another key.
     let internal = |name: &str| {
@@ -357,6 +358,20 @@ async fn more_partitions_cause_a_warning_unless_the_state_is_behind_a_repartitio
     assert!(warns("in").await);
     assert!(!warns("clicks").await);
 
+    // A stopped application keeps its state until its changelog is deleted.
     streams::leave(&mut connection);
+    assert!(warns("in").await);
+    assert!(!warns("clicks").await);
+    super::run_ok(call_at(&broker, "ottla topics delete|app-store-changelog")).await;
     assert!(!warns("in").await);
+
+    // With the classic protocol, only the names and the committed offsets show the application.
+    connection.create_topic("old-store-changelog", 2);
+    let commit = "ottla groups reset|old|-t|clicks|--to-earliest|--execute|--yes";
+    super::run_ok(call_at(&broker, commit)).await;
+    super::assert_fails(
+        call_at(&broker, "ottla topics alter|clicks|-p|4"),
+        "is the input of 'old'",
+    )
+    .await;
 }

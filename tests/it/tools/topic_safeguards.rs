@@ -83,24 +83,17 @@ async fn more_partitions_warn_only_for_a_compacted_topic_with_records() {
     };
 
     for (topic, warns) in [("table", true), ("empty", false), ("log", false)] {
-        for line in [
-            format!("ottla topics alter {topic} -p 2"),
-            format!("kafka-topics --alter --topic {topic} --partitions 3"),
+        let preview = format!("ottla topics alter {topic} -p 2 --dry-run");
+        for call in [
+            run(&preview),
+            run(&format!(
+                "kafka-topics --alter --topic {topic} --partitions 4"
+            )),
+            apply(&format!("{{name: {topic}, partitions: 5}}"), "--dry-run"),
         ] {
-            let (out, notices) = streams(run(&line)).await;
-            assert_eq!(
-                (out.as_str(), notices.contains(WARNING)),
-                ("", warns),
-                "{line}"
-            );
+            let (_, notices) = streams(call).await;
+            assert_eq!(notices.contains(WARNING), warns, "{topic}: {notices}");
         }
-
-        let (_, notices) = streams(apply(
-            &format!("{{name: {topic}, partitions: 4}}"),
-            "--execute",
-        ))
-        .await;
-        assert_eq!(notices.contains(WARNING), warns, "{topic}: {notices}");
     }
 
     // The policy after the change counts, and a request that adds nothing gets only its error.
@@ -158,6 +151,17 @@ async fn a_missing_permission_is_named() {
         "kafka-acls --add --allow-principal User:ANONYMOUS --producer --topic orders",
     ))
     .await;
+
+    // What this user cannot read may be lost.
+    for (change, reason) in [
+        ("-p 2", "cannot be read, so it may have records with keys"),
+        (
+            "-c retention.ms=1h",
+            "an unknown retention.ms and up to 1 record",
+        ),
+    ] {
+        assert_fails(run(&format!("ottla topics alter orders {change}")), reason).await;
+    }
 
     let (out, notices) = streams(run("ottla topics describe --output json")).await;
     let topics: Value = serde_json::from_str(&out).expect("JSON");

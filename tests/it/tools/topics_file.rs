@@ -248,6 +248,8 @@ async fn only_changes_that_drop_records_need_confirmation() {
         let [before, after] =
             [before, after].map(|configs| format!("- {{name: t{index}, configs: {{{configs}}}}}"));
         run_ok(apply(&broker, "--execute", &before)).await;
+        let produce = format!("ottla produce t{index} -k key -b {}", broker.address);
+        run_ok(call(&produce).input(b"x\n")).await;
         if drops_records {
             assert_fails(apply(&broker, "--execute", &after), "--yes").await;
         }

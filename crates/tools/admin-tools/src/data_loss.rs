@@ -1,86 +1,74 @@
-//! Warns and prompts before a change that makes brokers delete records or a service lose state.
-//! Only the short commands do that, and only on a terminal.
+//! Asks before a change that may lose data as a side effect.
 //!
-//! Invariant: for the changes of this file, scripts and Kafka-style invocations get no prompt, and
-//! send no extra requests.
+//! Invariant: an `ottla` command needs `--yes` for such a change wherever it cannot prompt. Scripts
+//! for Kafka's tools never have to add it.
 
+use ottla_cli::args::join_names;
 use ottla_cli::session::Session;
-use ottla_client_core::admin::{Admin, AlterConfigOp, ConfigResource, ConfigResourceType};
-use ottla_operations::configs::data_loss::losses;
-use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_client_core::ClientError;
+use ottla_client_core::admin::{Admin, ConfigResource, ConfigResourceType};
+use ottla_operations::risks::{self, Risk};
 
-/// Returns whether the warnings and prompts of this file apply to a change that is not a dry run.
-pub(crate) fn can_prompt(session: &Session) -> bool {
-    session.is_short()
-        && session.terminals.stdin
-        && session.terminals.stderr
-        && !session.has_yes_flag()
+/// Returns whether to look for what a change may lose, which takes requests.
+pub(crate) fn is_checked(session: &Session, dry_run: bool) -> bool {
+    session.is_ottla_command() && (dry_run || !session.has_yes_flag())
 }
 
-/// Warns about topics that store a service's internal state. Returns whether any were found.
-pub(crate) async fn warn_internal_topics(
-    session: &mut Session,
+pub(crate) fn warnings(risks: Vec<Risk>) -> Vec<String> {
+    risks.into_iter().map(|risk| risk.warning).collect()
+}
+
+/// Returns a warning for each of these topics that stores a service's state, if that is checked.
+pub(crate) async fn service_warnings(
+    session: &Session,
     admin: &Admin,
     topics: &[String],
-) -> anyhow::Result<bool> {
-    let mut has_warned = false;
-    for topic in topics {
-        if let Some(keeper) = admin.topic_owner(topic).await? {
-            session.warn(keeper.warning(topic));
-            has_warned = true;
-        }
+    dry_run: bool,
+) -> Result<Vec<String>, ClientError> {
+    if !is_checked(session, dry_run) {
+        return Ok(Vec::new());
     }
-    Ok(has_warned)
+    Ok(warnings(risks::of_services(admin, topics).await?))
 }
 
-/// Warns if a topic or broker config change may lose data. Returns the resources to [`confirm`].
-pub(crate) async fn warn_of_changes(
-    session: &mut Session,
-    admin: &Admin,
-    resources: &[ConfigResource],
-    changes: &[AlterConfigOp],
-) -> anyhow::Result<Vec<String>> {
-    let mut at_risk = Vec::new();
-
-    for (resource, entries) in admin.describe_configs(resources, None, false, false).await {
-        let (what, mut has_warned) = match (resource.type_, resource.name.as_str()) {
-            // Skip missing topics: the alter request will report them.
-            _ if entries
-                .as_ref()
-                .is_err_and(|error| error.is(ErrorCode::UnknownTopicOrPartition)) =>
-            {
-                continue;
-            }
-            (ConfigResourceType::Topic, name) => (
-                format!("topic '{name}'"),
-                warn_internal_topics(session, admin, std::slice::from_ref(&resource.name)).await?,
-            ),
-            (ConfigResourceType::Broker, "") => ("all brokers".to_owned(), false),
-            (ConfigResourceType::Broker, id) => (format!("broker {id}"), false),
-            _ => continue,
-        };
-
-        for loss in losses(&entries.unwrap_or_default(), changes) {
-            let current = loss
-                .old
-                .map(|old| format!(" has {}={old}", loss.config))
-                .unwrap_or_default();
-            session.warn(format_args!("{what}{current}: {}", loss.warning));
-            has_warned = true;
-        }
-
-        at_risk.extend(has_warned.then_some(what));
-    }
-
-    Ok(at_risk)
+/// Returns the question before these resources are changed.
+pub(crate) fn change_question(resources: &[ConfigResource]) -> String {
+    let names = resources
+        .iter()
+        .map(|resource| match (resource.type_, resource.name.as_str()) {
+            (ConfigResourceType::Broker, "") => "all brokers".to_owned(),
+            (ConfigResourceType::Broker, id) => format!("broker {id}"),
+            (ConfigResourceType::Group, name) => format!("group '{name}'"),
+            (_, name) => format!("topic '{name}'"),
+        });
+    format!("Change {}?", join_names(names, "and"))
 }
 
-/// Asks on a terminal before these resources are changed. Returns whether to proceed.
-pub(crate) fn confirm(session: &mut Session, resources: Vec<String>) -> anyhow::Result<bool> {
-    if resources.is_empty() {
-        return Ok(true);
-    }
+/// What a user is asked before a change.
+pub(crate) struct Confirmation {
+    pub(crate) question: String,
+    /// What the change may lose as a side effect.
+    pub(crate) warnings: Vec<String>,
+    /// Whether the change needs consent even without a warning, and under Kafka's names too.
+    pub(crate) requires_consent: bool,
+}
 
-    let names = ottla_cli::args::join_names(resources, "and");
-    session.confirm(&format!("Change {names}?"), false)
+impl Confirmation {
+    /// Prints the warnings, and returns whether to proceed. A dry run only says what it would take.
+    pub(crate) fn ask(&self, session: &mut Session, dry_run: bool) -> anyhow::Result<bool> {
+        for warning in &self.warnings {
+            session.warn(warning);
+        }
+
+        let has_risk = session.is_ottla_command() && !self.warnings.is_empty();
+        let requires_consent = self.requires_consent || has_risk;
+        if !dry_run {
+            return session.confirm(&self.question, requires_consent);
+        }
+
+        if requires_consent && is_checked(session, false) && !session.quiet() {
+            session.warn("without --dry-run, this needs a confirmation or --yes");
+        }
+        Ok(true)
+    }
 }

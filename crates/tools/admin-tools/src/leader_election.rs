@@ -131,7 +131,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             };
             if !session.confirm(
                 &format!("Elect any live replica for {what}? Records that it lacks will be lost."),
-                false,
+                session.is_ottla_command(),
             )? {
                 return Ok(Exit::FAILURE);
             }

@@ -15,6 +15,7 @@ pub mod health;
 pub mod placement;
 pub mod produce;
 pub mod reassignment;
+pub mod risks;
 pub mod scan;
 pub mod schemas;
 pub mod topics;

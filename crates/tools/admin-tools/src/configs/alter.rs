@@ -15,10 +15,11 @@ use ottla_log::unapplied;
 use ottla_operations::configs::describe::configs_of;
 use ottla_operations::configs::entity::EntityType;
 use ottla_operations::configs::{checks, credentials, quotas};
+use ottla_operations::risks::{self, TopicAlteration};
 
 use super::report::{self, client_error};
 use super::request::{AlterConfigs, AlterCredentials, AlterQuotas};
-use crate::data_loss;
+use crate::data_loss::{self, Confirmation};
 use crate::offline_brokers::require_online;
 
 pub(super) async fn configs(
@@ -43,38 +44,27 @@ pub(super) async fn configs(
         false => BTreeMap::new(),
     };
 
-    let topics = (type_ == EntityType::Topics).then(|| entities.names.clone());
-    if request.looks_for_mistakes
-        && let Some(warning) = checks::leaderless_warning(admin, topics, changes).await
-    {
-        session.warn(warning);
-        if request.confirms_data_loss && !session.confirm("Change it anyway?", false)? {
+    let warnings = warnings(session, admin, request, &resources).await?;
+    if !session.is_ottla_command() {
+        warnings.iter().for_each(|warning| session.warn(warning));
+    } else if !warnings.is_empty() {
+        let confirmation = Confirmation {
+            question: data_loss::change_question(&resources),
+            warnings,
+            requires_consent: true,
+        };
+        if !confirmation.ask(session, request.dry_run)? {
             return Ok(Exit::FAILURE);
         }
     }
 
     let ops = changes.to_ops();
-    if request.confirms_data_loss {
-        let at_risk = data_loss::warn_of_changes(session, admin, &resources, &ops).await?;
-        if !data_loss::confirm(session, at_risk)? {
-            return Ok(Exit::FAILURE);
-        }
-    }
-
     let alterations = resources
         .iter()
         .map(|resource| (resource.clone(), ops.clone()))
         .collect::<BTreeMap<_, _>>();
     let mut results =
         propagation::alter_configs(session, admin, alterations, request.dry_run).await;
-
-    if type_ == EntityType::Groups
-        && request.looks_for_mistakes
-        && results.values().any(Result::is_ok)
-        && let Some(warning) = checks::dead_letter_warning(admin, changes).await
-    {
-        session.warn(warning);
-    }
 
     let mut outcome = Outcome::new(resources.len());
     for resource in &resources {
@@ -105,6 +95,45 @@ pub(super) async fn configs(
     outcome.finish(session)
 }
 
+/// Returns what the changes to these resources may lose.
+async fn warnings(
+    session: &Session,
+    admin: &Admin,
+    request: &AlterConfigs,
+    resources: &[ConfigResource],
+) -> anyhow::Result<Vec<String>> {
+    let AlterConfigs {
+        entities, changes, ..
+    } = request;
+
+    let mut warnings = Vec::new();
+    if request.looks_for_mistakes {
+        let topics = (entities.type_ == EntityType::Topics).then(|| entities.names.clone());
+        warnings.extend(checks::leaderless_warning(admin, topics, changes).await);
+        if entities.type_ == EntityType::Groups {
+            warnings.extend(checks::dead_letter_warning(admin, changes).await);
+        }
+    }
+    if !data_loss::is_checked(session, request.dry_run) {
+        return Ok(warnings);
+    }
+
+    if entities.type_ == EntityType::Topics {
+        let alterations = Vec::from_iter(entities.names.iter().map(|topic| TopicAlteration {
+            topic,
+            configs: changes.to_ops(),
+            partitions: None,
+        }));
+        let risks = risks::of_topics(admin, &alterations).await?;
+        warnings.extend(data_loss::warnings(risks));
+    } else if entities.type_ == EntityType::Brokers {
+        for resource in resources {
+            warnings.extend(risks::of_brokers(admin, resource, &changes.to_ops()).await);
+        }
+    }
+    Ok(warnings)
+}
+
 /// Rejects loggers that the broker does not have, and likely typos of config names. A broker
 /// accepts the configs of plugins under any name, so there a typo only needs a confirmation.
 async fn check_names(
@@ -132,7 +161,8 @@ async fn check_names(
         session.warn(format_args!(
             "{name} is not a Kafka config; did you mean '{near}'?"
         ));
-        if !session.confirm(&format!("Set {name} anyway?"), false)? {
+        let question = format!("Set {name} anyway?");
+        if !request.dry_run && !session.confirm(&question, session.is_ottla_command())? {
             return Err(Failure::new("nothing was changed").into());
         }
     }

@@ -20,7 +20,6 @@ use super::request::{
     QuotaEntities, Request,
 };
 use super::{changes, quota_names, scram};
-use crate::data_loss;
 
 pub(crate) fn command() -> Command {
     let command = args::command(
@@ -231,7 +230,6 @@ pub(super) fn parse(session: &mut Session, options: &Options) -> anyhow::Result<
                 changes,
                 dry_run,
                 looks_for_mistakes: !is_compat,
-                confirms_data_loss: !dry_run && data_loss::can_prompt(session),
             }),
         }
     } else {

@@ -63,8 +63,6 @@ pub(super) struct AlterConfigs {
     pub(super) dry_run: bool,
     /// Whether to look for typos, and for changes that have no effect or an unwanted one.
     pub(super) looks_for_mistakes: bool,
-    /// Whether to prompt before a change that may delete records.
-    pub(super) confirms_data_loss: bool,
 }
 
 pub(super) struct AlterQuotas {

@@ -23,7 +23,7 @@ use ottla_wire::common::errors::pluralize_with_commas;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use crate::data_loss;
+use crate::data_loss::{self, Confirmation};
 use crate::topics::candidates;
 use options::{Action, Records, Request};
 
@@ -53,15 +53,11 @@ fn execute(session: &mut Session, request: Request) -> anyhow::Result<Exit> {
             .map(|admin| session.report_lost_brokers(admin.cluster()))
             .ok();
 
-        let (records, dry_run, confirms_data_loss) = match request.action {
+        let (records, dry_run) = match request.action {
             Action::DeleteUnchecked(offsets) => {
                 return delete_unchecked(session, connected, offsets).await;
             }
-            Action::Delete {
-                records,
-                dry_run,
-                confirms_data_loss,
-            } => (records, dry_run, confirms_data_loss),
+            Action::Delete { records, dry_run } => (records, dry_run),
         };
         let admin = &connected?;
         // Kafka's tool deletes what a file names without asking, so scripts may rely on that.
@@ -75,25 +71,31 @@ fn execute(session: &mut Session, request: Request) -> anyhow::Result<Exit> {
         }
 
         let rows = &plan.deletions;
-        if dry_run {
-            report::dry_run(session, rows)?;
-            return Ok(Exit::SUCCESS);
-        }
-
         let count: i64 = rows.iter().map(PlannedDeletion::records).sum();
         if count > 0 {
-            report::announce(session, rows, requires_consent)?;
-            if confirms_data_loss {
-                let mut topics = Vec::from_iter(rows.iter().map(|row| row.partition.topic.clone()));
-                topics.dedup();
-                data_loss::warn_internal_topics(session, admin, &topics).await?;
+            if !dry_run {
+                report::announce(session, rows, requires_consent)?;
             }
+
+            let affected = rows.iter().filter(|row| row.records() > 0);
+            let mut topics = Vec::from_iter(affected.map(|row| row.partition.topic.clone()));
+            topics.dedup();
 
             let records = pluralize_with_commas(count.unsigned_abs(), "record");
             let servers = connect::describe_servers(&config);
-            if !session.confirm(&format!("Delete {records} at {servers}?"), requires_consent)? {
+            let confirmation = Confirmation {
+                question: format!("Delete {records} at {servers}?"),
+                warnings: data_loss::service_warnings(session, admin, &topics, dry_run).await?,
+                requires_consent,
+            };
+            if !confirmation.ask(session, dry_run)? {
                 return Ok(Exit::FAILURE);
             }
+        }
+
+        if dry_run {
+            report::dry_run(session, rows)?;
+            return Ok(Exit::SUCCESS);
         }
 
         report::begin(session)?;

@@ -13,7 +13,6 @@ use ottla_operations::topics::partitions::Partitions;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
 
-use crate::data_loss;
 use crate::group_tools::arguments::check_exclusive;
 use crate::json_file::{self, Node};
 
@@ -33,10 +32,8 @@ pub(super) fn command() -> Command {
     .args(connection_args())
     .next_help_heading("Partitions")
     .args([
-        value("topic", "TOPIC", "Topic name; can be repeated").long_help(
-            "Topic name; can be repeated. Use TOPIC:0,2 to select partitions. Ranges exclude their \
-             end, as in kafka-get-offsets: TOPIC:0-3 selects 0, 1 and 2",
-        ),
+        value("topic", "TOPIC", "Topic name; can be repeated")
+            .long_help("Topic name; can be repeated. Use TOPIC:0,2,5-7 to select partitions"),
         value(
             "partitions",
             "N,...",
@@ -87,8 +84,6 @@ pub(super) enum Action {
     Delete {
         records: Records,
         dry_run: bool,
-        /// Whether to warn about topics that store a service's state.
-        confirms_data_loss: bool,
     },
 }
 
@@ -133,11 +128,7 @@ pub(super) fn parse(session: &mut Session, options: &Options) -> anyhow::Result<
     let dry_run = options.has("dry-run");
     let action = match parse_records(session, options)? {
         Records::File(offsets) if session.compat() => Action::DeleteUnchecked(offsets),
-        records => Action::Delete {
-            records,
-            dry_run,
-            confirms_data_loss: data_loss::can_prompt(session),
-        },
+        records => Action::Delete { records, dry_run },
     };
 
     let connection = options.connection().clone();
@@ -193,11 +184,7 @@ fn parse_records(session: &mut Session, options: &Options) -> anyhow::Result<Rec
 
     let not_numbers =
         |text: &str| Usage(format!("invalid partition list '{text}'; try 0,2 or 0-3"));
-    let listed = options.value("partitions")?;
-    if options.is_short() && listed.is_some_and(|text| text.contains('-')) {
-        session.warn("a range excludes its end here, unlike in 'ottla consume': 0-2 is 0 and 1");
-    }
-    let chosen = match listed {
+    let chosen = match options.value("partitions")? {
         Some(text) => Some(Partitions::parse(text).ok_or_else(|| not_numbers(text))?),
         None => None,
     };

@@ -8,15 +8,16 @@ use ottla_cli::propagation::{self, CommittedChanges, ExpectedTopic};
 use ottla_cli::session::Session;
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::{Admin, ConfigResource, NewTopic};
+use ottla_operations::risks::{self, TopicAlteration};
 use ottla_operations::topics::change::{add_partitions, find_missing_override};
-use ottla_operations::topics::repartitioning::{PartitionIncrease, repartition_warnings};
+use ottla_operations::topics::repartitioning::repartition_warnings;
+use ottla_wire::common::errors::pluralize;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::report;
 use super::request::{Alter, Create, Delete, Selector, Wanted};
 use super::selection::select_topics;
-use crate::data_loss;
-use ottla_wire::common::errors::pluralize;
+use crate::data_loss::{self, Confirmation};
 
 pub(super) async fn create(
     session: &mut Session,
@@ -77,27 +78,35 @@ pub(super) async fn alter(
         return outcome.finish(session);
     }
 
-    if needs_consent && !request.dry_run {
-        report::announce(session, "These topics match and will be changed", &names)?;
-        let question = format!("Change {}?", pluralize(names.len(), "topic"));
-        if !session.confirm(&question, true)? {
+    if let Some((topic, config)) =
+        find_missing_override(admin, &names, &request.deleted_configs).await?
+    {
+        return Err(report::missing_override_error(&topic, config).into());
+    }
+
+    let warnings = alter_warnings(session, admin, request, &names).await?;
+    if needs_consent || !warnings.is_empty() {
+        let question = if needs_consent {
+            format!("Change {}?", pluralize(names.len(), "topic"))
+        } else {
+            data_loss::change_question(&Vec::from_iter(names.iter().map(ConfigResource::topic)))
+        };
+        if needs_consent && !request.dry_run {
+            report::announce(session, "These topics match and will be changed", &names)?;
+        }
+
+        let confirmation = Confirmation {
+            question,
+            warnings,
+            requires_consent: needs_consent,
+        };
+        if !confirmation.ask(session, request.dry_run)? {
             return Ok(Exit::FAILURE);
         }
     }
 
-    let at_risk = warn_of_data_loss(session, request, admin, &names).await?;
-    if !request.dry_run && !data_loss::confirm(session, at_risk)? {
-        return Ok(Exit::FAILURE);
-    }
-
     let changes = request.config_changes();
     if !changes.is_empty() {
-        if let Some((topic, config)) =
-            find_missing_override(admin, &names, &request.deleted_configs).await?
-        {
-            return Err(report::missing_override_error(&topic, config).into());
-        }
-
         let by_topic = names
             .iter()
             .map(|name| (ConfigResource::topic(name), changes.clone()));
@@ -133,46 +142,33 @@ pub(super) async fn alter(
     outcome.finish(session)
 }
 
-/// Prints the warnings about a change, and returns the topics to ask about.
-async fn warn_of_data_loss(
-    session: &mut Session,
-    request: &Alter,
+/// Returns what a change may lose. `kafka-topics` looks only at compaction and Streams.
+async fn alter_warnings(
+    session: &Session,
     admin: &Admin,
+    request: &Alter,
     names: &[String],
-) -> anyhow::Result<Vec<String>> {
-    let mut at_risk = Vec::new();
-    if request.confirms_data_loss {
-        let topics: Vec<ConfigResource> = names.iter().map(ConfigResource::topic).collect();
-        let changes = request.config_changes();
-        at_risk = data_loss::warn_of_changes(session, admin, &topics, &changes).await?;
+) -> Result<Vec<String>, ClientError> {
+    let alterations = Vec::from_iter(names.iter().map(|topic| TopicAlteration {
+        topic,
+        configs: request.config_changes(),
+        partitions: request.partitions,
+    }));
+
+    if data_loss::is_checked(session, request.dry_run) {
+        let checking = risks::of_topics(admin, &alterations);
+        let risks = session.with_progress("Checking", checking).await?;
+        return Ok(data_loss::warnings(risks));
+    }
+    if session.is_ottla_command() || session.compat() {
+        return Ok(Vec::new());
     }
 
-    if let Some(total_count) = request.partitions
-        && request.confirms_moved_keys
-    {
-        let policy = request.configs.get("cleanup.policy").map(String::as_str);
-        let increases: Vec<PartitionIncrease> = names
-            .iter()
-            .map(|topic| PartitionIncrease {
-                topic,
-                total_count,
-                policy,
-            })
-            .collect();
-
-        for (name, warning) in repartition_warnings(admin, &increases).await {
-            session.warn(warning);
-            if let Ok(Some(owner)) = admin.topic_owner(&name).await {
-                session.warn(owner.warning(&name));
-            }
-
-            let topic = format!("topic '{name}'");
-            if !at_risk.contains(&topic) {
-                at_risk.push(topic);
-            }
-        }
-    }
-    Ok(at_risk)
+    let increases = alterations
+        .iter()
+        .filter_map(TopicAlteration::partition_increase);
+    let warnings = repartition_warnings(admin, &Vec::from_iter(increases)).await;
+    Ok(warnings.into_values().collect())
 }
 
 /// Deletes the selected topics. `servers` names the cluster in the prompt.
@@ -183,24 +179,30 @@ pub(super) async fn delete(
     servers: &str,
 ) -> anyhow::Result<Exit> {
     let (names, needs_consent) = select_existing(session, admin, &request.topics).await?;
-    if request.dry_run || names.is_empty() {
+    if names.is_empty() {
         return report::planned_deletions(session, &names);
     }
 
-    if needs_consent {
+    if needs_consent && !request.dry_run {
         report::announce(session, "These topics match and will be deleted", &names)?;
     }
 
-    let has_warned = request.confirms_data_loss
-        && data_loss::warn_internal_topics(session, admin, &names).await?;
-    let anyway = if has_warned { " anyway" } else { "" };
+    let warnings = data_loss::service_warnings(session, admin, &names, request.dry_run).await?;
+    let anyway = if warnings.is_empty() { "" } else { " anyway" };
     let what = match names.as_slice() {
         [name] => format!("topic '{name}' and all its records"),
         _ => format!("{} topics and all their records", names.len()),
     };
-    let question = format!("Delete {what} at {servers}{anyway}?");
-    if !session.confirm(&question, needs_consent)? {
+    let confirmation = Confirmation {
+        question: format!("Delete {what} at {servers}{anyway}?"),
+        warnings,
+        requires_consent: needs_consent,
+    };
+    if !confirmation.ask(session, request.dry_run)? {
         return Ok(Exit::FAILURE);
+    }
+    if request.dry_run {
+        return report::planned_deletions(session, &names);
     }
 
     let results = propagation::delete_topics(session, admin, &names).await;
@@ -221,9 +223,9 @@ async fn select_existing(
             .into());
     }
 
-    // An expression always needs it, so that a script does not begin to fail when a second topic
-    // matches.
+    // In an `ottla` command a pattern always needs it, so that a script does not begin to fail when
+    // a second topic matches.
     let needs_consent = matches!(selector.wanted, Wanted::Include(_))
-        || (selection.by_pattern && selection.names.len() > 1);
+        || (selection.by_pattern && (selection.names.len() > 1 || session.is_ottla_command()));
     Ok((selection.names, needs_consent))
 }

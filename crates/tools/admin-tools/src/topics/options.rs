@@ -21,7 +21,6 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::request::{Alter, Create, Delete, Describe, List, Request, Selector, Wanted};
-use crate::data_loss;
 
 pub(crate) fn command() -> Command {
     let command = args::command(
@@ -192,6 +191,12 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
     if options.has("delete-config") {
         match mode {
             Mode::Native if action == Action::Alter => {}
+            // Kafka's tool ignores the flag, and deletes the whole topic.
+            Mode::Native if action == Action::Delete => {
+                return Err(Usage::new(
+                    "--delete deletes the topic; to remove a config, use --alter --delete-config",
+                ));
+            }
             Mode::Native => session.warn("--delete-config has no effect without --alter"),
             Mode::Compat => {
                 // Kafka's tool prints this notice without a program name prefix.
@@ -382,7 +387,6 @@ pub(super) fn parse_request(
     };
 
     let dry_run = options.has("dry-run");
-    let confirms_data_loss = !dry_run && data_loss::can_prompt(session);
     // The plain format has only what Kafka's tool prints.
     let with_stats = session.format() != Format::Plain;
 
@@ -432,14 +436,8 @@ pub(super) fn parse_request(
             configs,
             deleted_configs: deleted_configs.into_iter().map(str::to_owned).collect(),
             dry_run,
-            confirms_data_loss,
-            confirms_moved_keys: mode == Mode::Native,
         }),
-        Action::Delete => Request::Delete(Delete {
-            topics,
-            dry_run,
-            confirms_data_loss,
-        }),
+        Action::Delete => Request::Delete(Delete { topics, dry_run }),
     })
 }
 

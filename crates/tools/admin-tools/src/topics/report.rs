@@ -159,7 +159,7 @@ pub(super) fn required_configs_error(
 /// Prints Kafka's warning about names that may collide, and rejects an empty name.
 pub(super) fn check_new_names(session: &mut Session, names: &[String]) -> anyhow::Result<()> {
     for name in names {
-        if name.contains(['.', '_']) && session.format() != Format::Json {
+        if name.contains(['.', '_']) && session.format() != Format::Json && !session.is_short() {
             writeln!(session.out, "{COLLISION_WARNING}")?;
         }
         if name.is_empty() {

@@ -64,10 +64,6 @@ pub(super) struct Alter {
     pub(super) configs: BTreeMap<String, String>,
     pub(super) deleted_configs: Vec<String>,
     pub(super) dry_run: bool,
-    /// Whether to warn and prompt before a change that may delete records.
-    pub(super) confirms_data_loss: bool,
-    /// Whether to warn and prompt before more partitions move keys that must stay where they are.
-    pub(super) confirms_moved_keys: bool,
 }
 
 impl Alter {
@@ -88,6 +84,4 @@ impl Alter {
 pub(super) struct Delete {
     pub(super) topics: Selector,
     pub(super) dry_run: bool,
-    /// Whether to warn about topics that store a service's state.
-    pub(super) confirms_data_loss: bool,
 }

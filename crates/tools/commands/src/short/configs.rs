@@ -70,8 +70,9 @@ pub(super) const SET: ShortCommand = ShortCommand {
     },
     examples: &[
         (
-            "topic orders retention.ms=7d cleanup.policy=compact,delete",
-            "--alter --topic orders --add-config 'retention.ms=7d,cleanup.policy=[compact,delete]'",
+            "topic orders retention.ms=7d cleanup.policy=compact,delete --dry-run",
+            "--alter --topic orders --add-config 'retention.ms=7d,cleanup.policy=[compact,delete]' \
+             --dry-run",
         ),
         (
             "client-defaults producer_byte_rate=10m",

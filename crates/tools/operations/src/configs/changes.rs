@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use ottla_client_core::admin::{AlterConfigOp, AlterConfigOpType};
 
+use super::values::Configs;
+
 /// Configs to change. The values may be secrets, so this type does not implement `Debug`.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Changes {
@@ -50,4 +52,21 @@ pub fn set_or_delete(name: &str, value: Option<&str>) -> AlterConfigOp {
         },
         value: value.map(str::to_owned),
     }
+}
+
+/// Applies an operation to a resource's values. A deletion leaves the config without a value.
+pub(crate) fn apply(configs: &mut Configs, op: &AlterConfigOp) {
+    let old = configs.remove(&op.name).unwrap_or_default();
+    let given = op.value.as_deref().unwrap_or_default();
+
+    let new = match op.type_ {
+        AlterConfigOpType::Delete => return,
+        AlterConfigOpType::Set => given.to_owned(),
+        AlterConfigOpType::Append => format!("{old},{given}"),
+        AlterConfigOpType::Subtract => {
+            let is_kept = |item: &&str| given.split(',').all(|other| other.trim() != item.trim());
+            Vec::from_iter(old.split(',').filter(is_kept)).join(",")
+        }
+    };
+    configs.insert(op.name.clone(), new);
 }

@@ -1,11 +1,25 @@
 //! Detects config changes that make brokers delete records.
 
-use std::collections::BTreeMap;
-
 use ottla_client_core::admin::{AlterConfigOp, AlterConfigOpType, ConfigEntry};
 
-/// Returns whether a config change may delete currently retained records. `old` is `None` if
-/// unknown; `new` is `None` if the config is being removed.
+use super::changes::apply;
+use super::values::{Configs, values};
+
+/// The topic configs that decide which records the brokers keep.
+pub(crate) const DELETING_CONFIGS: [&str; 9] = [
+    "retention.ms",
+    "retention.bytes",
+    "delete.retention.ms",
+    "min.compaction.lag.ms",
+    "max.compaction.lag.ms",
+    "cleanup.policy",
+    "remote.log.delete.on.disable",
+    "remote.storage.enable",
+    "unclean.leader.election.enable",
+];
+
+/// Returns whether a config change may delete currently retained records. An unknown value is
+/// `None`.
 fn may_delete_records(name: &str, old: Option<&str>, new: Option<&str>) -> bool {
     // A negative limit means unlimited.
     let limit = |value: Option<&str>| {
@@ -26,13 +40,14 @@ fn may_delete_records(name: &str, old: Option<&str>, new: Option<&str>) -> bool 
         .trim_start_matches("log.")
         .trim_start_matches("cleaner.")
     {
-        // Removing a value may expose a lower default, and the cluster-wide broker configs do not
-        // include a broker's static value.
+        // An unknown value may be any. The brokers reject a new one that is not a number.
         "retention.ms"
         | "retention.bytes"
         | "delete.retention.ms"
         | "min.compaction.lag.ms"
-        | "max.compaction.lag.ms" => limit(new) < limit(old).or(Some(i64::MAX)),
+        | "max.compaction.lag.ms" => {
+            new.is_none() || limit(new).is_some_and(|new| new < limit(old).unwrap_or(i64::MAX))
+        }
         "cleanup.policy" => ["compact", "delete"]
             .iter()
             .any(|policy| (new.is_none() || has(new, policy)) && !has(old, policy)),
@@ -45,7 +60,7 @@ fn may_delete_records(name: &str, old: Option<&str>, new: Option<&str>) -> bool 
 
 /// Returns whether the `planned` values of a topic's other configs keep a change from deleting
 /// records.
-fn is_harmless(name: &str, old: Option<&str>, planned: &BTreeMap<&str, &str>) -> bool {
+fn is_harmless(name: &str, old: Option<&str>, planned: &Configs) -> bool {
     let Some(policy) = planned.get("cleanup.policy") else {
         return false;
     };
@@ -56,7 +71,7 @@ fn is_harmless(name: &str, old: Option<&str>, planned: &BTreeMap<&str, &str>) ->
             !policy.contains("compact")
         }
         "cleanup.policy" => {
-            let is_unlimited = |limit| planned.get(limit) == Some(&"-1");
+            let is_unlimited = |limit: &str| planned.get(limit).is_some_and(|value| value == "-1");
             old.is_some_and(|old| old.contains("compact"))
                 && is_unlimited("retention.ms")
                 && is_unlimited("retention.bytes")
@@ -65,63 +80,68 @@ fn is_harmless(name: &str, old: Option<&str>, planned: &BTreeMap<&str, &str>) ->
     }
 }
 
-/// Returns a warning phrase if a config change may delete records. `old` is `None` if unknown;
-/// `new` is `None` if the config is being removed. `planned` has the values that are known to apply
-/// after the change.
-pub fn data_loss_warning(
-    name: &str,
-    old: Option<&str>,
-    new: Option<&str>,
-    planned: &BTreeMap<&str, &str>,
-) -> Option<String> {
-    if is_harmless(name, old, planned) {
-        return None;
-    }
-
-    // A value below one second suggests that the user forgot the unit.
-    let count = new
-        .and_then(|new| new.trim().parse::<u16>().ok())
-        .filter(|count| name.ends_with(".ms") && (1..1000).contains(count));
-    let unit = count
-        .map(|count| format!("; {count} is in milliseconds, and {count}d would be in days"))
-        .unwrap_or_default();
-    may_delete_records(name, old, new).then(|| {
-        format!(
-            "with the new {name} the brokers may delete records that they currently retain{unit}"
-        )
-    })
-}
-
 /// A change of one config that may delete records.
-pub struct Loss<'a> {
-    pub config: &'a str,
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub struct Loss {
+    pub(crate) config: String,
     /// The current value, if it is known.
-    pub old: Option<&'a str>,
+    old: Option<String>,
     pub warning: String,
 }
 
-/// Returns the changes that may delete records of a topic or broker with the `current` configs.
-pub fn losses<'a>(current: &'a [ConfigEntry], changes: &'a [AlterConfigOp]) -> Vec<Loss<'a>> {
-    let planned = changes
-        .iter()
-        .filter(|change| change.type_ == AlterConfigOpType::Set)
-        .filter_map(|change| Some((change.name.as_str(), change.value.as_deref()?)))
-        .collect::<BTreeMap<_, _>>();
+impl Loss {
+    /// Returns a phrase such as `retention.ms=-1`.
+    pub(crate) fn old_setting(&self) -> String {
+        match &self.old {
+            Some(old) => format!("{}={old}", self.config),
+            None => format!("an unknown {}", self.config),
+        }
+    }
+}
+
+/// Returns those of the `changed` configs whose new values may delete records. `before` and `after`
+/// have the values that are known.
+pub(crate) fn losses_between(before: &Configs, after: &Configs, changed: &[&str]) -> Vec<Loss> {
+    let loss = |&name: &&str| {
+        let [old, new] = [before, after].map(|configs| configs.get(name).map(String::as_str));
+        let is_unchanged = old.is_some() && old == new;
+        if is_unchanged || is_harmless(name, old, after) || !may_delete_records(name, old, new) {
+            return None;
+        }
+
+        // A value below one second suggests that the user forgot the unit.
+        let unit = new
+            .and_then(|new| new.trim().parse::<u16>().ok())
+            .filter(|count| name.ends_with(".ms") && (1..1000).contains(count))
+            .map(|count| format!("; {count} is in milliseconds, and {count}d would be in days"))
+            .unwrap_or_default();
+        Some(Loss {
+            config: name.to_owned(),
+            old: old.map(str::to_owned),
+            warning: format!(
+                "with the new {name} the brokers may delete records that they currently \
+                 retain{unit}"
+            ),
+        })
+    };
+    changed.iter().filter_map(loss).collect()
+}
+
+/// Returns the changes that may delete records of a topic or broker with the `current` configs,
+/// without a request for the defaults or the records.
+pub fn losses(current: &[ConfigEntry], changes: &[AlterConfigOp]) -> Vec<Loss> {
+    let before = values(current);
+    let mut after = before.clone();
+    for change in changes {
+        apply(&mut after, change);
+    }
 
     // Removing an item from a list, such as `cleanup.policy`, deletes nothing.
-    changes
+    let changed = changes
         .iter()
         .filter(|change| change.type_ != AlterConfigOpType::Subtract)
-        .filter_map(|change| {
-            let entry = current.iter().find(|entry| entry.name == change.name);
-            let old = entry.and_then(|entry| entry.value.as_deref());
-            Some(Loss {
-                config: &change.name,
-                old,
-                warning: data_loss_warning(&change.name, old, change.value.as_deref(), &planned)?,
-            })
-        })
-        .collect()
+        .map(|change| change.name.as_str());
+    losses_between(&before, &after, &Vec::from_iter(changed))
 }
 
 #[cfg(test)]
@@ -133,6 +153,7 @@ mod tests {
         for (name, old, new, deletes) in [
             ("retention.ms", Some("-1"), Some("7"), true),
             ("retention.ms", Some("7"), Some("-1"), false),
+            ("retention.ms", Some("7"), Some("soon"), false),
             ("retention.bytes", Some("7"), None, true),
             ("log.retention.ms", None, Some("-1"), false),
             ("max.compaction.lag.ms", Some("9"), Some("1"), true),

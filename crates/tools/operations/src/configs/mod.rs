@@ -6,6 +6,7 @@ pub mod credentials;
 pub mod data_loss;
 pub mod describe;
 pub mod entity;
+pub mod inherited;
 pub mod known;
 pub mod quotas;
 pub mod values;

@@ -1,6 +1,7 @@
 //! Describes and changes topics, and deletes their records.
 
 pub mod change;
+pub(crate) mod contents;
 pub mod delete_records;
 pub mod describe;
 pub mod offset_ranges;

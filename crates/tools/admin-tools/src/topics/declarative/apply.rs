@@ -15,13 +15,13 @@ use ottla_cli::session::Session;
 use ottla_cli::tool::Tool;
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::Admin;
-use ottla_operations::topics::repartitioning::{PartitionIncrease, repartition_warnings};
+use ottla_operations::configs::inherited;
+use ottla_operations::risks::{self, Risk, TopicAlteration};
 use serde_json::json;
 
 use super::file::{self, TopicSpec};
 use super::plan::{self, Action, TopicChange};
 use super::{cluster, requests};
-use crate::data_loss;
 use crate::topics::report::similar_config;
 use ottla_wire::common::errors::pluralize;
 
@@ -43,8 +43,8 @@ fn command() -> Command {
         flag("recursive", "Also read the subdirectories of a directory"),
         args::encoding("the files"),
         flag("execute", "Apply the changes").long_help(
-            "Apply the changes. Those that may delete records, or add partitions to a service's \
-             own topic, also need --yes or a confirmation",
+            "Apply the changes. Those that may delete records, move keys or alter a service's \
+             own topic also need --yes or a confirmation",
         ),
         flag("check", "Exit with 1 if the cluster differs from the file").long_help(
             "Report drift: exit with 0 if the cluster matches the file, 1 if it differs, and 3 if \
@@ -124,7 +124,7 @@ async fn apply(
             .is_some_and(|state| plan::unlisted_overrides(spec, state).next().is_some())
     };
     let defaults = if specs.iter().any(removes_override) {
-        cluster::defaults(admin).await
+        inherited::defaults(admin).await
     } else {
         BTreeMap::new()
     };
@@ -139,6 +139,22 @@ async fn apply(
         .filter(|change| change.action == Action::Create)
         .count();
     let altered = plan.len() - created;
+
+    let alterations: Vec<TopicAlteration> = plan
+        .iter()
+        .filter(|change| change.action == Action::Alter)
+        .map(|change| TopicAlteration {
+            topic: change.topic,
+            configs: requests::config_ops(change),
+            partitions: change.partitions.map(|count| count.to),
+        })
+        .collect();
+    let risks = session
+        .with_progress("Checking", risks::of_topics(admin, &alterations))
+        .await?;
+    for change in &mut plan {
+        change.mark_risks(&risks);
+    }
 
     let diff: String = plan
         .iter()
@@ -165,7 +181,7 @@ async fn apply(
                 .into());
         }
 
-        if !confirm(session, goal, admin, &plan).await? {
+        if !confirm(session, goal, &risks)? {
             // A preview is a success, but a declined prompt is not.
             return Ok(goal == Goal::Preview);
         }
@@ -211,51 +227,26 @@ async fn apply(
     })
 }
 
-/// Prints the warnings about a valid plan, and returns whether to execute it.
-async fn confirm(
-    session: &mut Session,
-    goal: Goal,
-    admin: &Admin,
-    plan: &[TopicChange<'_>],
-) -> anyhow::Result<bool> {
-    let increases: Vec<PartitionIncrease> = plan
-        .iter()
-        .filter_map(TopicChange::partition_increase)
-        .collect();
-    let warnings = repartition_warnings(admin, &increases).await;
-    for warning in warnings.values() {
-        session.warn(warning);
-    }
-
-    let growing: Vec<String> = increases
-        .iter()
-        .map(|increase| increase.topic.to_owned())
-        .collect();
-    let affects_service = data_loss::warn_internal_topics(session, admin, &growing).await?;
-    let destructive: Vec<&str> = plan
-        .iter()
-        .filter(|change| change.drops_records())
-        .map(|change| change.topic)
-        .collect();
-    let needs_yes = affects_service || !destructive.is_empty();
-
-    if goal == Goal::Preview {
-        if !session.quiet() {
-            let yes = if needs_yes { " --yes" } else { "" };
-            session.warn(format_args!(
-                "this is a preview; add --execute{yes} to apply it"
-            ));
-        }
-        return Ok(false);
-    }
-
-    if session.has_yes_flag() || (!needs_yes && warnings.is_empty()) {
+/// Prints the risks of a valid plan, and returns whether to execute it.
+fn confirm(session: &mut Session, goal: Goal, risks: &[Risk]) -> anyhow::Result<bool> {
+    if goal == Goal::Execute && (risks.is_empty() || session.has_yes_flag()) {
         return Ok(true);
     }
-    if !destructive.is_empty() {
-        session.announce("These topics may lose records", &destructive)?;
+
+    for risk in risks {
+        session.warn(&risk.warning);
     }
-    session.confirm("Apply the changes?", needs_yes)
+    if goal == Goal::Execute {
+        return session.confirm("Apply the changes?", true);
+    }
+
+    if !session.quiet() {
+        let yes = if risks.is_empty() { "" } else { " --yes" };
+        session.warn(format_args!(
+            "this is a preview; add --execute{yes} to apply it"
+        ));
+    }
+    Ok(false)
 }
 
 /// Reports broker errors and unsupported changes. Returns the number of affected topics.

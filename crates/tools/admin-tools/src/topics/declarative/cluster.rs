@@ -1,10 +1,9 @@
-//! Reads the current state of topics, and the brokers' defaults for their configs.
+//! Reads the current state of topics.
 
 use std::collections::BTreeMap;
 
 use anyhow::Context;
-use ottla_client_core::admin::{Admin, ConfigResource, ConfigResourceType};
-use ottla_log::metadata::config::{self, synonyms};
+use ottla_client_core::admin::{Admin, ConfigResource};
 use ottla_operations::configs::values::{Configs, topic_overrides, values};
 use ottla_operations::topics::describe::{TopicDescription, reassignments};
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -77,47 +76,4 @@ pub(super) async fn topics(
         }
     }
     Ok(states)
-}
-
-/// Returns the default topic configs. Omits values that differ between brokers or that the user may
-/// not read. Topic config synonyms cannot be used, because they omit `log.retention.hours`.
-pub(super) async fn defaults(admin: &Admin) -> Configs {
-    let resource = |id: &i32| ConfigResource::new(ConfigResourceType::Broker, id.to_string());
-    let brokers: Vec<ConfigResource> = admin
-        .cluster()
-        .metadata()
-        .brokers
-        .keys()
-        .map(resource)
-        .collect();
-
-    let described = admin.describe_configs(&brokers, None, false, false).await;
-    let brokers: Vec<Configs> = described
-        .into_values()
-        .map(|entries| values(&entries.unwrap_or_default()))
-        .collect();
-
-    let agreed = config::topic().iter().filter_map(|definition| {
-        let first = inherited_value(brokers.first()?, definition.name)?;
-        let is_agreed = brokers
-            .iter()
-            .all(|broker| inherited_value(broker, definition.name).as_ref() == Some(&first));
-        is_agreed.then(|| (definition.name.to_owned(), first))
-    });
-    agreed.collect()
-}
-
-/// Returns the value that a topic config inherits from a broker, in the topic config's unit.
-fn inherited_value(broker: &Configs, name: &str) -> Option<String> {
-    synonyms::of_topic_config(name)
-        .into_iter()
-        .find_map(|(synonym, factor)| {
-            let value = broker.get(synonym)?;
-            if factor == 1 {
-                return Some(value.clone());
-            }
-
-            let number: i64 = value.parse().ok()?;
-            Some(number.saturating_mul(factor).max(-1).to_string())
-        })
 }

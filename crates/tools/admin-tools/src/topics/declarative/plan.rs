@@ -7,9 +7,8 @@ use ottla_cli::exit::Failure;
 use ottla_cli::output::{Tone, paint, printable};
 use ottla_cli::units;
 use ottla_log::metadata::config;
-use ottla_operations::configs::data_loss::data_loss_warning;
 use ottla_operations::configs::values::Configs;
-use ottla_operations::topics::repartitioning::PartitionIncrease;
+use ottla_operations::risks::Risk;
 use serde::Serialize;
 
 use super::cluster::{TopicState, is_throttle};
@@ -27,9 +26,6 @@ pub(super) struct TopicChange<'a> {
     replication_factor: Option<Change<i16>>,
     pub(super) configs: BTreeMap<&'a str, ConfigChange<'a>>,
     pub(super) errors: Vec<String>,
-    /// The `cleanup.policy` after the change, if it is known.
-    #[serde(skip)]
-    policy: Option<&'a str>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
@@ -78,21 +74,6 @@ fn is_same_value(name: &str, left: &str, right: &str) -> bool {
         Some(units::format_with_unit(name, &text).unwrap_or(text))
     };
     left == right || canonical(left).is_some_and(|left| Some(left) == canonical(right))
-}
-
-/// Returns the configs of an existing topic after the changes, without those that are unknown.
-fn planned_values<'a>(
-    state: &'a TopicState,
-    changes: &BTreeMap<&'a str, ConfigChange<'a>>,
-) -> BTreeMap<&'a str, &'a str> {
-    let planned = state.effective.iter().filter_map(|(name, current)| {
-        let change = changes.get(name.as_str());
-        let value = change.map_or(Some(current.as_str()), |change| {
-            change.to.or(change.default)
-        });
-        Some((name.as_str(), value?))
-    });
-    planned.collect()
 }
 
 /// Returns the config overrides to set, change or remove. `state` is `None` for a new topic.
@@ -162,16 +143,7 @@ impl<'a> TopicChange<'a> {
             spec.replication_factor,
         );
 
-        let mut configs = config_changes(spec, state, defaults);
-        let planned = state.map(|state| planned_values(state, &configs));
-        if let Some(planned) = &planned {
-            for (name, change) in &mut configs {
-                let [old, new] = [change.from, change.to].map(|value| value.or(change.default));
-                change.drops_records =
-                    old != new && data_loss_warning(name, old, new, planned).is_some();
-            }
-        }
-
+        let configs = config_changes(spec, state, defaults);
         let action = if state.is_some() {
             Action::Alter
         } else {
@@ -190,22 +162,17 @@ impl<'a> TopicChange<'a> {
             replication_factor,
             configs,
             errors: Vec::new(),
-            policy: planned.and_then(|planned| planned.get("cleanup.policy").copied()),
         })
     }
 
-    /// Returns the request for more partitions in an existing topic, if there is one.
-    pub(super) fn partition_increase(&self) -> Option<PartitionIncrease<'a>> {
-        let count = self.partitions?;
-        (count.from? < count.to).then_some(PartitionIncrease {
-            topic: self.topic,
-            total_count: count.to,
-            policy: self.policy,
-        })
-    }
-
-    pub(super) fn drops_records(&self) -> bool {
-        self.configs.values().any(|config| config.drops_records)
+    /// Marks the configs of this topic that are the cause of a risk.
+    pub(super) fn mark_risks(&mut self, risks: &[Risk]) {
+        for risk in risks.iter().filter(|risk| risk.topic == self.topic) {
+            let name = risk.config.as_deref().unwrap_or_default();
+            if let Some(change) = self.configs.get_mut(name) {
+                change.drops_records = true;
+            }
+        }
     }
 
     /// Returns an error for each difference that `apply` cannot resolve.

@@ -127,7 +127,7 @@ fn new_topic(spec: &TopicSpec) -> NewTopic {
     }
 }
 
-fn config_ops(change: &TopicChange) -> Vec<AlterConfigOp> {
+pub(super) fn config_ops(change: &TopicChange) -> Vec<AlterConfigOp> {
     let configs = change.configs.iter();
     configs
         .map(|(name, config)| set_or_delete(name, config.to))
