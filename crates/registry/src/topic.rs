@@ -322,7 +322,7 @@ async fn check_topic_config(log: &CompactedTopic) -> anyhow::Result<()> {
         bail!(
             "the topic {name} has cleanup.policy={policy}, so the brokers would delete old \
              schemas; change it with: ottla configs --alter --topic {} --add-config \
-             cleanup.policy=compact",
+             cleanup.policy=compact --yes",
             shell_word(name)
         );
     }

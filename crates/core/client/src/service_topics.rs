@@ -71,7 +71,7 @@ async fn set_flush_messages(admin: &Admin, topic: &str) -> Result<(), ClientErro
 fn warn_unsynced(topic: &str, error: &ClientError) {
     tracing::warn!(
         "cannot make the topic {topic} sync each write: {}; unless it does, a power failure can \
-         lose its last records, so run: ottla topics alter {} --config {FLUSH_MESSAGES}=1",
+         lose its last records, so run: ottla topics alter {} --config {FLUSH_MESSAGES}=1 --yes",
         error.to_string().trim_end_matches('.'),
         shell_word(topic)
     );

@@ -144,7 +144,7 @@ impl InternalTopic {
             Ok(policy) => Err(ConnectError::config(format!(
                 "the topic {name}, which {} names, has cleanup.policy={policy}, so the brokers \
                  would delete what the workers keep there; name another topic, or change it with: \
-                 ottla configs --alter --topic {} --add-config cleanup.policy=compact",
+                 ottla configs --alter --topic {} --add-config cleanup.policy=compact --yes",
                 self.key,
                 shell_word(name)
             ))),
