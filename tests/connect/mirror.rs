@@ -314,7 +314,15 @@ fn topics_and_group_offsets_are_mirrored() {
         described()
     );
 
-    a.tool(&["topics", "--alter", "--topic", "t", "--partitions", "3"]);
+    a.tool(&[
+        "topics",
+        "--alter",
+        "--topic",
+        "t",
+        "--partitions",
+        "3",
+        "--yes",
+    ]);
     a.tool(&[
         "configs",
         "--alter",

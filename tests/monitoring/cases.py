@@ -477,7 +477,7 @@ def missing_dead_letter_queue(lab):
     lab.tool("features upgrade --feature share.version=2 --yes")
     create(lab, "t")
     produce(lab, "t")
-    lab.tool("configs --alter --group g --add-config share.auto.offset.reset=earliest,errors.deadletterqueue.topic.name=dlq.g")
+    lab.tool("configs --alter --group g --add-config share.auto.offset.reset=earliest,errors.deadletterqueue.topic.name=dlq.g --yes")
     yield
     lab.tool("console-share-consumer --topic t --group g --reject --max-messages 1")
     yield
@@ -789,7 +789,7 @@ def group_without_offset_syncs(lab):
     yield
     commit(lab, 1)
     yield
-    lab.tool(f"configs --alter --topic {OFFSET_SYNCS} --delete-config max.message.bytes")
+    lab.tool(f"configs --alter --topic {OFFSET_SYNCS} --delete-config max.message.bytes --yes")
     produce(lab, "t")
     commit(lab, 2)
     yield

@@ -191,7 +191,7 @@ async fn follow_advice(node: &Broker, report: &Value) {
     let (_, advice) = warnings
         .find_map(|text| text.split_once("apply it with: "))
         .unwrap_or_else(|| panic!("{report}"));
-    output_of(&advice.replace("HOST:PORT", &node.address.to_string())).await;
+    output_of(&(advice.replace("HOST:PORT", &node.address.to_string()) + " --yes")).await;
     await_output(&on(node, "configs --describe --broker-defaults"), |text| {
         !text.contains(" log.")
     })
@@ -208,7 +208,7 @@ async fn restore_and_expire_deleted_topic(node: &Broker, folder: &Path) {
     assert_has(node, "deleted", 0..30).await;
     output_of(&on(
         node,
-        "configs --alter --topic deleted --add-config retention.ms=1",
+        "configs --alter --topic deleted --add-config retention.ms=1 --yes",
     ))
     .await;
     await_offset(node, "deleted", "earliest", 30).await;

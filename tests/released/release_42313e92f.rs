@@ -122,7 +122,7 @@ async fn a_topic_of_42313e92f_is_tiered_again_when_its_compaction_is_removed() {
         "{declared}"
     );
 
-    let remove = "configs --alter --topic table --delete-config cleanup.policy";
+    let remove = "configs --alter --topic table --delete-config cleanup.policy --yes";
     output_of(&on(&node, remove)).await;
     await_output(
         &on(&node, "configs --describe --topic table --all"),

@@ -553,7 +553,7 @@ fn a_stored_query_on_topics_named_like_connects_fails_only_if_they_are_compacted
 
     drop(server);
     broker.tool(
-        "configs --alter --topic device-configs --add-config cleanup.policy=compact",
+        "configs --alter --topic device-configs --add-config cleanup.policy=compact --yes",
         "",
     );
 

@@ -24,7 +24,10 @@ const COUNTS: &str = "CREATE STREAM s (k STRING KEY, v STRING) WITH (KAFKA_TOPIC
 /// Adds a partition to the source topic, and immediately writes a record to it.
 fn add_partition(broker: &Broker, partition: usize, value: &str) {
     broker.tool(
-        &format!("topics --alter --topic s --partitions {}", partition + 1),
+        &format!(
+            "topics --alter --topic s --partitions {} --yes",
+            partition + 1
+        ),
         "",
     );
     broker.tool(

@@ -127,7 +127,7 @@ fn a_command_topic_that_is_gone_or_foreign_is_refused_and_left_alone() {
     let broker = Broker::start();
     let server = broker.server(&[]);
     server.run(&format!("{CLICKS} {TOTALS}"));
-    broker.tool(&format!("topics --delete --topic {COMMANDS}"), "");
+    broker.tool(&format!("topics --delete --topic {COMMANDS} --yes"), "");
     assert!(server.refusal("CREATE TYPE t AS INT;").contains("DEGRADED"));
 
     server.run("INSERT INTO clicks VALUES ('a', 1);");

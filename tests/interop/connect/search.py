@@ -149,7 +149,7 @@ def versions(rig):
     keys = [str(number) for number in range(50)]
     rig.produce("again", [(key, {"n": 1}) for key in keys])
     rig.expect_committed("anew", 53)
-    rig.tool("topics", "--alter", "--topic", "again", "--partitions", "4")
+    rig.tool("topics", "--alter", "--topic", "again", "--partitions", "4", "--yes")
     rig.produce("again", [(key, {"n": 2}) for key in keys])
     rig.worker.run("anew", config | {"tasks.max": "2"}, tasks=2)
     rig.expect_documents("again", {"a": {"n": 101}} | {key: {"n": 2} for key in keys})

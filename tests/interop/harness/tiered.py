@@ -203,7 +203,7 @@ class Partition:
         return [int(id) for id in found[1].split(",") if id]
 
     def configure(self, configs: str) -> None:
-        self.cluster.tool("configs", f"--alter --topic {self.topic} --add-config {configs}")
+        self.cluster.tool("configs", f"--alter --topic {self.topic} --add-config {configs} --yes")
 
     def assign(self, *nodes: Node, **more: object) -> None:
         """Begins a reassignment."""
@@ -219,7 +219,7 @@ class Partition:
     def elect(self, node: Node, how: str = "preferred") -> None:
         def leads() -> bool:
             line = f"--election-type {how} --topic {self.topic} --partition {self.index}"
-            self.cluster.tool("leader-election", line)
+            self.cluster.tool("leader-election", f"{line} --yes")
             return self.ids("Leader") == [node.id] and self.offset("latest") >= 0
 
         soon(leads, f"node {node.id} to lead {self.topic}")

@@ -59,7 +59,7 @@ fn new_and_existing_topics_are_synced_on_three_replicas() {
     let alter = |topic: &str, change: &str| {
         ottla(
             &servers,
-            &format!("configs --alter --topic {topic} {change}"),
+            &format!("configs --alter --topic {topic} {change} --yes"),
         );
         cluster.sync_metadata();
     };

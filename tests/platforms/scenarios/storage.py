@@ -53,7 +53,7 @@ def segment_is_compacted_twice_under_a_stalled_consumer(user: User) -> None:
     user.run("ottla", "produce", "orders", "-k", "often", *server.flags, text=LINES)
     stall_a_consumer(user, server)
     configs = ["cleanup.policy=compact", "min.cleanable.dirty.ratio=0.01"]
-    user.run("ottla", "configs", "set", "topic", "orders", *configs, *server.flags)
+    user.run("ottla", "configs", "set", "topic", "orders", *configs, "--yes", *server.flags)
 
     for _ in range(3):
         user.run("ottla", "produce", "orders", "-k", "often", *server.flags, text=LINES)

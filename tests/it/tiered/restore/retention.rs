@@ -63,7 +63,7 @@ fn await_expiry(node: &Broker, topic: &str) {
 fn assert_keeps_records(node: &Broker, count: i64) {
     tool(
         node,
-        "configs --alter --topic control --add-config retention.ms=1",
+        "configs --alter --topic control --add-config retention.ms=1 --yes",
     );
     await_expiry(node, "control");
     assert_eq!(
@@ -138,7 +138,7 @@ fn the_start_command_that_a_restore_prints_keeps_the_old_retention() {
             .expect("a command")
             .1;
         expect_success(ottla(
-            &advice.replace("HOST:PORT", &node.address.to_string()),
+            &(advice.replace("HOST:PORT", &node.address.to_string()) + " --yes"),
         ));
         await_expiry(&node, "t");
         assert_eq!(node.terminate(), Some(0));
@@ -237,7 +237,7 @@ fn a_cluster_with_the_default_retention_gets_no_config_and_no_warning() {
     assert!(!tool(&node, "configs --describe --broker-defaults").contains("log."));
     tool(
         &node,
-        "configs --alter --topic t --delete-config retention.ms",
+        "configs --alter --topic t --delete-config retention.ms --yes",
     );
     await_expiry(&node, "t");
 }
@@ -280,7 +280,9 @@ fn a_backup_that_is_old_for_a_topic_suspends_its_retention_until_the_printed_com
 
         let warning = report["warnings"][0].as_str().expect("a warning");
         let (_, advice) = warning.split_once("run: ottla ").expect("a command");
-        expect_success(ottla(&advice.replace("HOST:PORT", &tiered.bootstrap())));
+        expect_success(ottla(
+            &(advice.replace("HOST:PORT", &tiered.bootstrap()) + " --yes"),
+        ));
         wait_until("the old retention is back", || {
             let configs = tiered.tool(&describe);
             configs.contains(" retention.ms=1 ") && !configs.contains(" local.retention.ms")
