@@ -64,7 +64,9 @@ mod reassign_partitions;
 mod recognition;
 mod regular_expressions;
 mod replica_verification;
+mod resets;
 mod run_class;
+mod same_records;
 #[cfg(target_os = "linux")]
 pub(crate) mod screen;
 mod script_names;

@@ -372,7 +372,11 @@ async fn plan_reset(
         }
     }
 
-    let scope = named.map_or(Scope::All, |partitions| {
+    let all = match kind {
+        Kind::Consumer => Scope::OwnTopics(None),
+        Kind::Share | Kind::Streams => Scope::All,
+    };
+    let scope = named.map_or(all, |partitions| {
         Scope::Topics(Topics {
             partitions,
             ..Topics::default()

@@ -123,7 +123,7 @@ pub(crate) fn command() -> clap::Command {
             )
             .long_help(
                 "Check every second, for up to this long, until the lag meets --max and --max-age. \
-                 Alone, it implies --max 0",
+                 Alone, it implies --max 0. A reset is applied once the group has no members",
             ),
             value(
                 "catch-up",
@@ -166,9 +166,12 @@ pub(super) fn parse(session: &mut Session, options: &Options) -> anyhow::Result<
     options.require_used_with("watch", &["describe"])?;
 
     for name in STATUS_FLAGS {
-        options.require_used_with(name, &["describe"])?;
+        if name != "wait" || !options.has("reset-offsets") {
+            options.require_used_with(name, &["describe"])?;
+        }
         options.conflict(name, &["members", "state"])?;
     }
+    options.conflict("wait", &["dry-run"])?;
     options.conflict("watch", &["max", "max-age", "wait", "catch-up"])?;
     options.conflict("wait", &["catch-up"])?;
 

@@ -1,5 +1,7 @@
 //! Checks the flags that the group tools share, and turns them into a [`Request`].
 
+use std::time::Duration;
+
 use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, value};
 use ottla_cli::exit::{Failure, Usage};
@@ -115,7 +117,7 @@ pub(crate) fn check_actions(
     } else if !has("dry-run") && !has("execute") && kind != Kind::Consumer {
         Mistake::NoMode
     } else {
-        if !has("dry-run") && !has("execute") && session.prints_kafkas_notices() {
+        if !has("dry-run") && !has("execute") && !has("wait") && session.prints_kafkas_notices() {
             let _ = writeln!(session.err, "{NO_EXECUTE_WARNING}");
         }
         if has("group") || has("all-groups") && kind != Kind::Share {
@@ -381,11 +383,18 @@ fn parse_reset(
 
     // In Kafka's consumer and streams groups tools, all topics win over named ones.
     let names_win = kind == Kind::Share || other_group.is_some();
+    let takes_own_topics =
+        options.has(all_topics) && other_group.is_none() && !options.has("from-file");
     let scope = if options.has(topic) && (names_win || !options.has(all_topics)) {
         Scope::Topics(parse_topics(
             &options.values(topic),
             options.uses_kafka_errors(),
         )?)
+    } else if takes_own_topics && options.is_short() {
+        // The short command has checked the numbers, and expanded its ranges.
+        let numbers = options.value_if_defined("partition")?;
+        let parse = |list: &str| list.split(',').flat_map(str::parse).collect();
+        Scope::OwnTopics(numbers.map(parse))
     } else if options.has(all_topics) {
         Scope::All
     } else if options.has("from-file") {
@@ -412,9 +421,25 @@ fn parse_reset(
         _ => InternalTopics::Named(Vec::new()),
     };
 
-    // A missing group has no topics, so a reset of all its topics would succeed and do nothing.
-    let takes_own_topics =
-        options.has(all_topics) && other_group.is_none() && !options.has("from-file");
+    let wait = match options.value_if_defined("wait")? {
+        None => None,
+        Some(_) if groups.named().len() != 1 => {
+            return Err(Usage::new("--wait resets one group at a time; name it").into());
+        }
+        Some("") => Some(Duration::MAX),
+        Some(text) => {
+            let ms = time::duration_ms(text).map_err(|why| Usage(format!("--wait: {why}")))?;
+            Some(Duration::from_millis(ms.unsigned_abs()))
+        }
+    };
+    let mode = if options.has("execute") || wait.is_some() {
+        Mode::Execute
+    } else if options.has("dry-run") {
+        Mode::DryRun
+    } else {
+        Mode::DefaultDryRun
+    };
+
     // The `kafka-*` tools print the summary and the undo command only for people.
     let is_for_people =
         options.is_short() || session.terminals.stdout || session.format() == Format::Table;
@@ -427,6 +452,7 @@ fn parse_reset(
             destination,
             internal_topics,
             requires_groups: match kind {
+                // A missing group has no topics, so a reset of its topics would do nothing.
                 Kind::Consumer => options.is_short() && takes_own_topics,
                 Kind::Share => false,
                 Kind::Streams => !behavior.stops_at_first_error,
@@ -434,13 +460,12 @@ fn parse_reset(
             stops_at_first_error: behavior.stops_at_first_error && kind != Kind::Share,
             checks_file: behavior.checks_reset_file,
             rejects_unread_topics: behavior.explains_problems,
+            plans_active_groups: wait.is_some() || options.is_short() && mode != Mode::Execute,
             reads_old_offsets: behavior.summarizes_resets && is_for_people,
         },
-        mode: match (options.has("execute"), options.has("dry-run")) {
-            (true, _) => Mode::Execute,
-            (_, true) => Mode::DryRun,
-            _ => Mode::DefaultDryRun,
-        },
+        mode,
+        wait,
+        confirms_similar_name: options.is_short() && !options.has("from-file"),
         exports: options.has("export"),
     })
 }

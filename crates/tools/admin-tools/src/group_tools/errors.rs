@@ -67,6 +67,8 @@ pub fn worded(behavior: Behavior, error: GroupError) -> anyhow::Error {
             failure.with_code(ErrorCode::UnknownTopicOrPartition)
         }
 
+        GroupError::NoTopics(_) => failure.advise("name them with -t"),
+        GroupError::SeveralTopics { .. } => failure.advise("choose one with -t"),
         GroupError::NoScope => {
             let message = "One of the reset scopes should be defined: --all-topics, --topic.";
             return Usage::new(message).into();

@@ -1,5 +1,7 @@
 //! What a command line of the consumer, share or streams groups tool asks for.
 
+use std::time::Duration;
+
 use ottla_cli::connect::Connection;
 use ottla_client_core::admin::ListGroupsFilter;
 use ottla_operations::groups::Kind;
@@ -58,6 +60,10 @@ pub(crate) struct DeleteOffsets {
 pub(crate) struct ResetOffsets {
     pub(crate) reset: Reset,
     pub(crate) mode: Mode,
+    /// How long to wait for the group's members to leave. [`Duration::MAX`] is no limit.
+    pub(crate) wait: Option<Duration>,
+    /// Whether it needs consent to create a group whose name is close to that of another.
+    pub(crate) confirms_similar_name: bool,
     /// Whether the new offsets are printed as CSV.
     pub(crate) exports: bool,
 }

@@ -3,13 +3,18 @@
 //! Invariant: a dry run sends no request that changes anything.
 
 use std::slice;
+use std::time::Duration;
 
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::java_exception::check_offsets_altered;
 use ottla_cli::session::Session;
+use ottla_client_core::ClientError;
+use ottla_operations::groups::describe::wait_until_empty;
 use ottla_operations::groups::offsets::{OffsetsByGroup, commit};
-use ottla_operations::groups::reset::ResetPlan;
-use ottla_operations::groups::{Kind, streams};
+use ottla_operations::groups::reset::{Destination, Notice, ResetPlan};
+use ottla_operations::groups::{GroupError, Kind, streams};
+use ottla_wire::protocol::error_code::ErrorCode;
+use tokio::time::{Instant, timeout};
 
 use super::connection::Connected;
 use super::request::{Mode, ResetOffsets};
@@ -30,6 +35,9 @@ pub(crate) async fn run(
     let ids = session.with_progress("Listing groups", selecting).await?;
     print_notices(session, tool, notices)?;
 
+    if let (Some(limit), [group]) = (request.wait, &ids[..]) {
+        return run_when_empty(session, tool, request, group, limit).await;
+    }
     if tool.kind == Kind::Consumer && tool.behavior.resets_groups_one_by_one {
         return run_one_by_one(session, tool, request, &ids).await;
     }
@@ -43,10 +51,82 @@ pub(crate) async fn run(
         }
     }
 
-    let (mut plan, mut exit) = plan(session, tool, request, &ids).await?;
+    let (plan, notices) = plan(session, tool, request, &ids).await?;
+    finish(session, tool, request, plan, notices).await
+}
+
+/// Applies the reset as soon as the group has no members, relative to its offsets at that time.
+async fn run_when_empty(
+    session: &mut Session,
+    tool: Connected<'_>,
+    request: &ResetOffsets,
+    group: &String,
+    limit: Duration,
+) -> anyhow::Result<Exit> {
+    let started = Instant::now();
+    let mut is_announced = false;
+
+    loop {
+        // The first plan finds mistakes while the application still runs.
+        let (plan, notices) = plan(session, tool, request, slice::from_ref(group)).await?;
+        let is_running = |notice: &Notice| matches!(notice, Notice::Running { .. });
+        if !notices.iter().any(is_running) {
+            match finish(session, tool, request, plan, notices).await {
+                Err(error) if has_met_member(&error) => {}
+                result => return result,
+            }
+        }
+
+        if !is_announced && !session.quiet() {
+            session.warn(format_args!(
+                "waiting until group '{group}' has no members; stop them now"
+            ));
+        }
+        is_announced = true;
+
+        let left = limit.saturating_sub(started.elapsed());
+        let waiting = timeout(left, wait_until_empty(tool.admin, tool.kind, group));
+        let Ok(result) = session.with_progress("Waiting", waiting).await else {
+            let message = format!("group '{group}' still has members, so nothing was changed");
+            return Err(Failure::new(message)
+                .advise("stop them, or give --wait more time")
+                .into());
+        };
+        result.map_err(GroupError::Describe)?;
+    }
+}
+
+/// Returns whether a commit was rejected because a member joined after the plan was made.
+fn has_met_member(error: &anyhow::Error) -> bool {
+    let mut causes = error
+        .chain()
+        .filter_map(|it| it.downcast_ref::<ClientError>());
+    causes.any(|it| it.is(ErrorCode::UnknownMemberId) || it.is(ErrorCode::RebalanceInProgress))
+}
+
+/// Applies a plan unless this is a dry run, and prints it.
+async fn finish(
+    session: &mut Session,
+    tool: Connected<'_>,
+    request: &ResetOffsets,
+    mut plan: ResetPlan,
+    notices: Vec<Notice>,
+) -> anyhow::Result<Exit> {
+    let reset = &request.reset;
+    let executes = request.mode == Mode::Execute;
+
+    let question = notices.iter().find_map(|it| similar_name(request, it));
+    let mut exit = print_notices(session, tool, notices)?;
     if tool.kind == Kind::Share && !plan.skipped.is_empty() {
         return Ok(exit);
     }
+    if let Some(question) = question
+        && executes
+        && !session.confirm(&question, true)?
+    {
+        return Ok(Exit::FAILURE);
+    }
+
     let warnings = if executes || !request.exports {
         plan.warnings(tool.admin).await
     } else {
@@ -91,7 +171,8 @@ async fn run_one_by_one(
 ) -> anyhow::Result<Exit> {
     let mut all = ResetPlan::default();
     for id in ids {
-        let (plan, _) = plan(session, tool, request, slice::from_ref(id)).await?;
+        let (plan, notices) = plan(session, tool, request, slice::from_ref(id)).await?;
+        print_notices(session, tool, notices)?;
         if request.mode == Mode::Execute {
             apply(session, tool, request, &plan).await?;
         }
@@ -103,19 +184,37 @@ async fn run_one_by_one(
     Ok(Exit::SUCCESS)
 }
 
-/// Computes the plan, and prints its notices, which decide the exit code.
+/// Computes the plan and its notices. If that fails, it prints the notices up to then.
 async fn plan(
     session: &mut Session,
     tool: Connected<'_>,
     request: &ResetOffsets,
     ids: &[String],
-) -> anyhow::Result<(ResetPlan, Exit)> {
+) -> anyhow::Result<(ResetPlan, Vec<Notice>)> {
     let mut notices = Vec::new();
     let planning = request.reset.plan(tool.admin, ids, &mut notices);
-    let plan = session.with_progress("Describing groups", planning).await;
+    let planned = session.with_progress("Describing groups", planning).await;
 
-    let exit = print_notices(session, tool, notices)?;
-    Ok((plan?, exit))
+    match planned {
+        Ok(plan) => Ok((plan, notices)),
+        Err(error) => {
+            print_notices(session, tool, notices)?;
+            Err(error.into())
+        }
+    }
+}
+
+/// Returns the question to ask if the notice is about a new group whose name may be a typo.
+fn similar_name(request: &ResetOffsets, notice: &Notice) -> Option<String> {
+    let Notice::NewGroup(GroupError::NoSuchGroup { group, closest, .. }) = notice else {
+        return None;
+    };
+    let closest = closest.as_ref()?;
+
+    // A copy is often named after its original.
+    let is_copy = matches!(&request.reset.destination, Destination::Group(it) if it == closest);
+    (request.confirms_similar_name && !is_copy)
+        .then(|| format!("Create the group '{group}', although '{closest}' exists?"))
 }
 
 /// Prompts before resetting all streams groups or deleting internal topics.

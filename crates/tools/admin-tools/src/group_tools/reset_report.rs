@@ -58,6 +58,10 @@ pub(super) fn print_notices(
                     exit = session.report(&failure.into());
                 }
             }
+            Notice::Running { group, members } => session.warn(format_args!(
+                "group '{group}' is running; to apply this, {}, or add --wait",
+                stop_members_hint(members)
+            )),
             Notice::Skipped(error) => exit = session.report(&worded(behavior, error)),
             Notice::NewGroup(_) if session.quiet() => {}
             Notice::NewGroup(error) => session.warn(format_args!(

@@ -1,7 +1,7 @@
 //! `ottla groups` and `ottla lag`, the short forms of `kafka-groups` and `kafka-consumer-groups`.
 
 use clap::Arg;
-use ottla_cli::args::{flag, value};
+use ottla_cli::args::{flag, optional_value, value};
 use ottla_cli::exit::Usage;
 
 use super::definition::{Flags, Operand, OperandKind, ShortCommand};
@@ -16,7 +16,7 @@ const GROUPS: Operand = Operand {
 const GROUP: Operand = Operand {
     names: OperandKind::Group,
     usage: "GROUP",
-    help: "The consumer group, which must have no members",
+    help: "The consumer group",
 };
 
 pub(super) const LIST: ShortCommand = ShortCommand {
@@ -78,6 +78,16 @@ pub(super) const RESET: ShortCommand = ShortCommand {
                 "Read again from this time, such as -2h; the same as --to-datetime",
             )
             .help_heading("Reset offsets"),
+            optional_value(
+                "wait",
+                "DURATION",
+                "Apply the reset once the group has no members",
+            )
+            .long_help(
+                "Wait until the group has no members, and then apply the reset to the offsets that \
+                 it has at that time. With a duration such as 10m, fail after that long",
+            )
+            .help_heading("Reset offsets"),
         ]
     },
     letters: &[('g', "group"), ('t', "topic"), ('p', "partition")],
@@ -90,14 +100,20 @@ pub(super) const RESET: ShortCommand = ShortCommand {
             "readers -t orders --from -2h --execute",
             "--reset-offsets --group readers --topic orders --to-datetime -2h --execute",
         ),
+        ("readers -p 3 --shift-by 1 --wait", ""),
     ],
     translate: |args| {
         select_by_pattern(args)?;
         if args.has("from-file") && !args.has("group") && args.peek().is_none() {
             args.set("all-groups");
         }
+        take_group_after_wait(args);
         take_one_group(args)?;
-        select_partitions(args)?;
+        if args.has_any(&["topic", "from-file", "from-group"]) {
+            select_partitions(args)?;
+        } else if let Some(partitions) = take_partitions(args, "partition")? {
+            args.add("partition", partitions);
+        }
         for time in args.take("from") {
             args.add("to-datetime", time);
         }
@@ -130,10 +146,6 @@ pub(super) const DELETE: ShortCommand = ShortCommand {
 pub(super) const DELETE_OFFSETS: ShortCommand = ShortCommand {
     verbs: &["delete-offsets"],
     about: "Delete a group's offsets for some topics",
-    operands: &[Operand {
-        help: "The consumer group",
-        ..GROUP
-    }],
     action: Some("delete-offsets"),
     flags: Flags::Only(&["group", "topic", "dry-run"]),
     own_flags: || vec![partition_flag()],
@@ -224,6 +236,20 @@ fn take_groups(args: &mut ShortArgs) -> Result<(), Usage> {
 
     select_by_pattern(args)?;
     args.move_operands_to_flag("group", "GROUP")
+}
+
+/// In `reset --wait GROUP`, the flag's optional value is the group.
+fn take_group_after_wait(args: &mut ShortArgs) {
+    if args.has_any(&["group", "all-groups"]) || args.peek().is_some() {
+        return;
+    }
+
+    for value in args.take("wait") {
+        args.set("wait");
+        if !value.is_empty() {
+            args.add("group", value);
+        }
+    }
 }
 
 fn include_flag() -> Arg {

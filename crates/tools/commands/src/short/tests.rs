@@ -356,7 +356,11 @@ fn the_shared_flags_translate_alike() {
             "groups delete-offsets g -t a -p 1",
             "--group=g --topic=a:1 ",
         ),
-        ("groups reset g -p 1 --to-earliest", "-p needs -t"),
+        (
+            "groups reset g -p 1-2 --to-earliest",
+            "--to-earliest --group=g --partition=1,2 --all-topics",
+        ),
+        ("groups delete-offsets g -p 1", "-p needs -t"),
         ("groups reset g -t a:0 -p 1 --to-earliest", "-p needs -t"),
     ] {
         let translated = translate_line(line);

@@ -1,6 +1,7 @@
 //! Describes groups, and finds out why a request about a group failed.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use ottla_client_core::ClientError;
 use ottla_client_core::admin::{
@@ -12,6 +13,9 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::error::GroupError;
 use super::kind::Kind;
+
+/// No request waits for a change of a group. A restart may leave it empty for only a moment.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Describes consumer groups. A missing group is an error, although brokers before Kafka 4.0
 /// describe it as `Dead`.
@@ -78,6 +82,20 @@ pub async fn count_members(admin: &Admin, kind: Kind, groups: &[String]) -> Resu
         Kind::Streams => {
             let described = admin.describe_streams_groups(groups).await;
             map_results(described, |group| group.members.len())
+        }
+    }
+}
+
+/// Returns once a group has no members, or no longer exists.
+pub async fn wait_until_empty(admin: &Admin, kind: Kind, group: &str) -> Result<(), ClientError> {
+    let groups = [group.to_owned()];
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+
+        match count_members(admin, kind, &groups).await.remove(group) {
+            Some(Ok(1..)) => {}
+            Some(Err(error)) if !error.is(ErrorCode::GroupIdNotFound) => return Err(error),
+            _ => return Ok(()),
         }
     }
 }

@@ -60,6 +60,10 @@ pub enum GroupError {
         all: Vec<TopicPartition>,
     },
 
+    #[error("group '{0}' has no offsets, so its topics are unknown")]
+    NoTopics(String),
+    #[error("several topics of group '{group}' have that partition: {}", topics.join(", "))]
+    SeveralTopics { group: String, topics: Vec<String> },
     #[error("the reset names no partitions")]
     NoScope,
     #[error("the reset names no position")]

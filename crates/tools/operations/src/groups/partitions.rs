@@ -76,7 +76,7 @@ pub async fn diagnose(admin: &Admin, topic: &str, error: ClientError) -> TopicEr
 }
 
 /// Returns the topics of these partitions, sorted and without duplicates.
-fn topic_names(partitions: &BTreeSet<TopicPartition>) -> Vec<String> {
+pub(super) fn topic_names(partitions: &BTreeSet<TopicPartition>) -> Vec<String> {
     let topics: BTreeSet<&str> = partitions
         .iter()
         .map(|partition| partition.topic.as_str())

@@ -9,6 +9,7 @@ use ottla_client_core::ClientError;
 use ottla_client_core::admin::{
     Admin, ConsumerGroupDescription, GroupState, Results, StreamsGroupDescription,
 };
+use ottla_wire::common::errors::Failure;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 
@@ -19,7 +20,7 @@ use super::offsets::{
     CommittedOffsets, NewOffsets, OffsetsByGroup, fetch_committed, offsets_to_copy, share_offsets,
 };
 use super::offsets_file::{self, UnusedRows};
-use super::partitions::{Require, Topics, check};
+use super::partitions::{Require, Topics, check, topic_names};
 use super::select::Groups;
 use super::target::{Adjustment, ResetTarget};
 use super::{status, streams};
@@ -42,6 +43,8 @@ pub struct Reset {
     /// Whether naming a partition that a streams group does not read is an error. Otherwise none of
     /// the named partitions is reset.
     pub rejects_unread_topics: bool,
+    /// Whether a group with members is planned too, for a preview. Otherwise it is skipped.
+    pub plans_active_groups: bool,
     /// Whether to read the offsets that the reset replaces, and to look for reasons against it.
     pub reads_old_offsets: bool,
 }
@@ -50,6 +53,9 @@ pub struct Reset {
 pub enum Scope {
     /// Those in which the group has an offset. For a streams group, only those of input topics.
     All,
+    /// Those of the topics that a consumer group reads, even without an offset. A set limits them
+    /// to these numbers.
+    OwnTopics(Option<BTreeSet<i32>>),
     Topics(Topics),
     /// Those in the file of [`ResetTarget::File`].
     File,
@@ -79,6 +85,11 @@ pub enum Notice {
     Active {
         group: String,
         state: GroupState,
+        members: usize,
+    },
+    /// The group has members, so its offsets can be previewed but not yet changed.
+    Running {
+        group: String,
         members: usize,
     },
     /// A group is skipped, because it cannot be described.
@@ -160,6 +171,7 @@ impl Reset {
             stops_at_first_error: true,
             checks_file: true,
             rejects_unread_topics: true,
+            plans_active_groups: false,
             reads_old_offsets: true,
         }
     }
@@ -221,14 +233,21 @@ impl Reset {
                 }
             };
 
-            if let Some((state, members)) = group.activity() {
-                notices.push(Notice::Active {
+            match group.activity() {
+                Some((_, members)) if self.plans_active_groups => notices.push(Notice::Running {
                     group: id.clone(),
-                    state,
                     members,
-                });
-                plan.skipped.push(id);
-                continue;
+                }),
+                Some((state, members)) => {
+                    notices.push(Notice::Active {
+                        group: id.clone(),
+                        state,
+                        members,
+                    });
+                    plan.skipped.push(id);
+                    continue;
+                }
+                None => {}
             }
 
             let offsets = self.new_offsets(admin, &id, &group, notices).await?;
@@ -330,6 +349,10 @@ impl Reset {
             (Scope::Missing, _) => return Err(GroupError::NoScope),
             (Scope::File, _) => return Ok(BTreeSet::new()),
             (Scope::Topics(topics), _) => topics.resolve(admin).await?,
+            (Scope::OwnTopics(numbers), _) => {
+                self.own_partitions(admin, id, group, numbers.as_ref())
+                    .await?
+            }
             (Scope::All, Kind::Consumer) => fetch_committed(admin, id).await?.into_keys().collect(),
             (Scope::All, Kind::Share) => {
                 let offsets = share_offsets(admin, id).await;
@@ -362,6 +385,63 @@ impl Reset {
             notices.push(Notice::UnreadTopics(id.to_owned()));
             Ok(BTreeSet::new())
         }
+    }
+
+    /// Returns the partitions of the topics in which a consumer group has offsets or assignments.
+    async fn own_partitions(
+        &self,
+        admin: &Admin,
+        id: &str,
+        group: &Description,
+        numbers: Option<&BTreeSet<i32>>,
+    ) -> Result<BTreeSet<TopicPartition>, GroupError> {
+        let mut known: BTreeSet<_> = fetch_committed(admin, id).await?.into_keys().collect();
+        let target = match &self.destination {
+            Destination::Target(target) => Some(target),
+            _ => None,
+        };
+
+        // A partition without an offset has nothing to keep or to shift.
+        if numbers.is_none() && target.is_some_and(ResetTarget::needs_committed) {
+            return Ok(known);
+        }
+
+        if let Description::Consumer(group) = group {
+            known.extend(group.members.iter().flat_map(|it| &it.assignment).cloned());
+        }
+        let topics = Topics {
+            whole: topic_names(&known),
+            ..Topics::default()
+        };
+        if topics.is_empty() && !self.groups.is_all() {
+            return Err(GroupError::NoTopics(id.to_owned()));
+        }
+
+        let mut partitions = topics.resolve(admin).await?;
+        let Some(numbers) = numbers else {
+            return Ok(partitions);
+        };
+
+        partitions.retain(|it| numbers.contains(&it.partition));
+        let found: BTreeSet<i32> = partitions.iter().map(|it| it.partition).collect();
+        if let Some(number) = numbers.difference(&found).next() {
+            let message = format!("no topic of group '{id}' has partition {number}");
+            return Err(Failure::new(message).into());
+        }
+
+        // An offset or a shift that is meant for one topic would skip records in another.
+        let topics = topic_names(&partitions);
+        let is_for_one_topic = matches!(
+            target,
+            Some(ResetTarget::Offset(_) | ResetTarget::ShiftBy(_))
+        );
+        if is_for_one_topic && topics.len() > 1 {
+            return Err(GroupError::SeveralTopics {
+                group: id.to_owned(),
+                topics,
+            });
+        }
+        Ok(partitions)
     }
 
     /// Checks that the partitions in a group's rows exist, and are among the `named` ones, if any.
