@@ -2,7 +2,8 @@
 //!
 //! Standard output gets one line when the node is ready, one with connection details under
 //! `--secure`, and one per service when that is ready. Everything else goes to standard error. A
-//! startup failure prints a one-line reason and exits with code 1.
+//! startup failure prints a one-line reason and exits with code 1. Without a properties file, a
+//! terminal gets only the warnings and errors of the log.
 
 mod advice;
 pub(crate) mod check;
@@ -116,6 +117,11 @@ fn run(
     read_topics: ReadTopics,
 ) -> anyhow::Result<()> {
     privacy::protect_new_files();
+
+    // The processes of the services follow the node's levels.
+    if options.logs_only_warnings() {
+        loggers::loggers().set_level(loggers::ROOT, Some("WARN"))?;
+    }
 
     let temporary = options.temporary_dir()?;
     if let Some(count) = options.nodes {

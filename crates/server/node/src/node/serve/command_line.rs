@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
@@ -296,6 +297,13 @@ impl Options {
 
     pub(super) fn has_file(&self) -> bool {
         self.config.is_some()
+    }
+
+    /// Returns whether the log leaves out INFO. That is so for a person who tries a broker on a
+    /// terminal, and has not asked for a particular log.
+    pub(super) fn logs_only_warnings(&self) -> bool {
+        let has_levels = std::env::var_os("KAFKA_LOG").is_some_and(|levels| !levels.is_empty());
+        !self.has_file() && !self.json_log && !has_levels && std::io::stderr().is_terminal()
     }
 
     /// Returns whether the options declare that the data directory is intentionally empty.

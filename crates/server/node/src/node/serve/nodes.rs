@@ -363,6 +363,9 @@ fn start(
         command.arg("--topics").arg(topics);
     }
 
+    if options.logs_only_warnings() {
+        command.env("KAFKA_LOG", "warn");
+    }
     command.env(service_states::READ_STDIN_ENV, "1");
     if has_registry(&options.services) {
         command.env(own_registry::READ_STDIN_ENV, "1");
