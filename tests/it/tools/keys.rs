@@ -291,7 +291,9 @@ async fn offsets_are_printed_in_input_order() {
         .map(|object| object.expect("JSON"))
         .collect();
     let object = |line, offset| serde_json::json!({"line": line, "topic": "t", "partition": 2, "offset": offset, "timestamp": 5});
-    assert_eq!(objects, [object(1, 1000), object(3, 1001)]);
+    let (error, stored) = objects.split_last().expect("objects");
+    assert_eq!(stored, [object(1, 1000), object(3, 1001)]);
+    assert_eq!(error["error"]["code"], "MESSAGE_TOO_LARGE");
     assert_eq!(output.status.code(), Some(1));
 
     assert_eq!(run_ok(send("-X acks=0", "0,v\n")).await, "t:0:-\n");

@@ -11,12 +11,13 @@ use hyper::{Method, Request, StatusCode};
 use ottla_cli::connect::{Connection, properties_file};
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
-use ottla_cli::{profile, secret};
+use ottla_cli::{error_code, profile, secret};
 use ottla_connect_api::Properties;
 use ottla_connect_rest::{DEFAULT_PORT, encode_segment};
 use ottla_security::http::{HttpClient, HttpErrorKind, Instances, Limits, split_urls};
 use ottla_security::tls::ClientTls;
 use ottla_wire::common::suggest::closest;
+use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
@@ -214,7 +215,11 @@ impl Client {
         let near = closest(name, json_array(&names).iter().map(json_str))
             .map(|near| format!("did you mean '{near}'?"));
         let advice = near.unwrap_or_else(|| "'ottla connect status' lists them".to_owned());
-        Err(Failure::new(format!("{} has no connector '{name}'", self.url())).advise(advice))
+        Err(
+            Failure::new(format!("{} has no connector '{name}'", self.url()))
+                .with_code(ErrorCode::ResourceNotFound)
+                .advise(advice),
+        )
     }
 
     /// Sends a request and returns the response body. Fails on an error status.
@@ -229,18 +234,23 @@ impl Client {
     }
 
     fn check_status(&self, status: StatusCode, body: Value) -> Result<Value, Failure> {
-        match (status, body["message"].as_str()) {
-            _ if status.is_success() => Ok(body),
+        let failure = match (status, body["message"].as_str()) {
+            _ if status.is_success() => return Ok(body),
             (StatusCode::UNAUTHORIZED, _) if self.authorization.is_some() => {
-                Err(Failure::new(format!("{} refuses the login", self.url())))
+                Failure::new(format!("{} refuses the login", self.url()))
             }
-            (StatusCode::UNAUTHORIZED, _) => {
-                Err(Failure::new(format!("{} needs a login", self.url()))
-                    .advise("give --user USER and --password-file FILE"))
-            }
-            (_, Some(message)) => Err(Failure::new(message.lines().collect::<Vec<_>>().join(" "))),
-            (_, None) => Err(self.not_connect_error(status)),
-        }
+            (StatusCode::UNAUTHORIZED, _) => Failure::new(format!("{} needs a login", self.url()))
+                .advise("give --user USER and --password-file FILE"),
+            (_, Some(message)) => Failure::new(message.lines().collect::<Vec<_>>().join(" ")),
+            (_, None) => return Err(self.not_connect_error(status)),
+        };
+
+        Err(match status {
+            StatusCode::UNAUTHORIZED => error_code::AUTHENTICATION_FAILED.attach(failure),
+            StatusCode::FORBIDDEN => error_code::AUTHORIZATION_FAILED.attach(failure),
+            StatusCode::NOT_FOUND => failure.with_code(ErrorCode::ResourceNotFound),
+            _ => failure,
+        })
     }
 
     fn not_connect_error(&self, status: StatusCode) -> Failure {
@@ -277,6 +287,15 @@ impl Client {
 
             let response = self.workers.send(request).await.map_err(|error| {
                 let failure = Failure::new(error.message);
+                let failure = match error.kind {
+                    HttpErrorKind::Unreachable | HttpErrorKind::Lost => {
+                        error_code::CONNECTION_FAILED.attach(failure)
+                    }
+                    HttpErrorKind::Tls => error_code::TLS_HANDSHAKE_FAILED.attach(failure),
+                    HttpErrorKind::TimedOut => failure.with_code(ErrorCode::RequestTimedOut),
+                    _ => failure,
+                };
+
                 match error.kind {
                     HttpErrorKind::Unreachable if self.is_default => {
                         failure.advise("name a worker with --url, or run 'ottla connect'")

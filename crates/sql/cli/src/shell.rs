@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use ottla_cli::connect::properties_file;
+use ottla_cli::error_code::INVALID_STATEMENT;
 use ottla_cli::exit::{Exit, Failure, is_broken_pipe};
 use ottla_cli::session::Session;
 use ottla_cli::terminal::mark_trusted;
@@ -147,6 +148,7 @@ impl<'a> Shell<'a> {
             "{origin}{}",
             diagnostic::format_error(refused, statement)
         )?;
+        session.record_error(INVALID_STATEMENT, &format!("{origin}{}", refused.message));
         Ok(Exit::FAILURE)
     }
 

@@ -11,6 +11,8 @@ enum State {
     #[default]
     Unasked,
     Expected,
+    /// A change needed confirmation, and nobody could be asked.
+    Missing,
     Given,
     Refused,
 }
@@ -43,6 +45,15 @@ impl Consent {
         }
     }
 
+    /// Records that a change was not made for lack of `--yes`.
+    pub(crate) fn set_missing(&self) {
+        *self.state.lock() = State::Missing;
+    }
+
+    pub(crate) fn is_missing(&self) -> bool {
+        *self.state.lock() == State::Missing
+    }
+
     /// Returns whether a prompt may still appear. A spinner would draw over it.
     pub(crate) fn may_prompt(&self) -> bool {
         *self.state.lock() == State::Expected
@@ -51,8 +62,9 @@ impl Consent {
     /// Prompts the user unless already answered. Returns an error if the request must not be sent.
     pub(crate) fn ask(&self, profile: &str) -> Result<(), String> {
         let mut state = self.state.lock();
-        if matches!(*state, State::Unasked | State::Expected) {
+        if matches!(*state, State::Unasked | State::Expected | State::Missing) {
             if !self.can_ask {
+                *state = State::Missing;
                 return Err(format!(
                     "profile '{profile}' requires confirmation; add --yes to proceed"
                 ));

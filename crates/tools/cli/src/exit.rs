@@ -22,6 +22,10 @@ impl Exit {
     pub const FAILURE: Exit = Exit(1);
     /// The user pressed Ctrl-C. The code is 128 plus the signal's number.
     pub const INTERRUPTED: Exit = Exit(130);
+
+    pub(crate) fn is_from_signal(self) -> bool {
+        self.0 > 128
+    }
 }
 
 impl From<Exit> for ExitCode {

@@ -23,6 +23,24 @@ impl Format {
     }
 }
 
+/// Returns the value of the last `--output` or `-o`, also on a command line that is not valid.
+pub fn typed_format(words: &[String]) -> Option<&str> {
+    let options = words.split(|word| word == "--").next().unwrap_or_default();
+
+    options.iter().enumerate().rev().find_map(|(at, word)| {
+        let attached = ["--output", "-output", "-o"]
+            .iter()
+            .find_map(|flag| word.strip_prefix(flag))?;
+        let value = match attached {
+            "" => options.get(at + 1)?.as_str(),
+            _ => attached.trim_start_matches('='),
+        };
+
+        // In some commands, `-o` also takes an offset.
+        matches!(value, "plain" | "table" | "json" | "csv").then_some(value)
+    })
+}
+
 /// Decides whether to use color. Precedence: `--color`, non-empty NO_COLOR, CLICOLOR_FORCE,
 /// CLICOLOR=0, TERM=dumb, then whether stdout is a terminal.
 pub(crate) fn wants_color(

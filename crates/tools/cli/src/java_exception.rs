@@ -92,7 +92,19 @@ pub fn exception(error: &ClientError) -> String {
 
 /// Returns an error's Java exception, which scripts match on, with Kafka's message if known.
 pub fn from_error(error: &anyhow::Error) -> Option<String> {
-    let typed = error.chain().find_map(|cause| {
+    // Fall back to matching the text, because aggregated failures lose their error types.
+    from_error_type(error).or_else(|| {
+        let text = one_line(error);
+        let is_quoted = |code: &&ErrorCode| {
+            !code.message().is_empty() && text.contains(code.message().trim_end_matches('.'))
+        };
+        from_client_error(&(*ErrorCode::ALL.iter().find(is_quoted)?).into())
+    })
+}
+
+/// Like [`from_error`], but never looks at the message.
+pub(crate) fn from_error_type(error: &anyhow::Error) -> Option<String> {
+    error.chain().find_map(|cause| {
         (cause
             .downcast_ref::<Failure>()
             .and_then(|failure| failure.exception.clone()))
@@ -104,15 +116,6 @@ pub fn from_error(error: &anyhow::Error) -> Option<String> {
                 .kafka_class()
                 .map(str::to_owned)
         })
-    });
-
-    // Fall back to matching the text, because aggregated failures lose their error types.
-    typed.or_else(|| {
-        let text = one_line(error);
-        let is_quoted = |code: &&ErrorCode| {
-            !code.message().is_empty() && text.contains(code.message().trim_end_matches('.'))
-        };
-        from_client_error(&(*ErrorCode::ALL.iter().find(is_quoted)?).into())
     })
 }
 

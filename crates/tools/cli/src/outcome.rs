@@ -4,8 +4,7 @@ use std::io::{self, Write};
 
 use serde_json::Value;
 
-use super::exit::{Exit, Failure};
-use super::java_exception;
+use super::exit::Exit;
 use super::output::{Format, print_json};
 use super::session::Session;
 
@@ -56,9 +55,8 @@ impl Outcome {
             return Err(error);
         }
 
-        let failure = Failure::new(format!("{name}: {error}"))
-            .with_java_exception(java_exception::from_error(&error));
-        self.exit = session.report(&failure.into());
+        let message = format!("{name}: {error}");
+        self.exit = session.report(&error.context(message));
         Ok(())
     }
 

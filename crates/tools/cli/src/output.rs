@@ -17,7 +17,7 @@ use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 use super::session::Session;
 use super::terminal::mark_trusted;
 
-pub use super::format::Format;
+pub use super::format::{Format, typed_format};
 pub use super::terminal::printable;
 
 /// The importance of a cell, which decides its colour.
@@ -487,11 +487,14 @@ pub fn cut(text: &str, width: usize, part: Elide) -> String {
 
 /// Prints a result as JSON, indented on a terminal and on one line in a pipe.
 pub fn print_json(session: &mut Session, value: &impl Serialize) -> anyhow::Result<()> {
-    if session.terminals.stdout {
-        serde_json::to_writer_pretty(&mut session.out, value).map_err(io::Error::from)?;
+    let document = if session.terminals.stdout {
+        serde_json::to_vec_pretty(value)?
     } else {
-        serde_json::to_writer(&mut session.out, value).map_err(io::Error::from)?;
-    }
+        serde_json::to_vec(value)?
+    };
+
+    let document = session.json_error.review(document);
+    session.out.write_all(&document)?;
     writeln!(session.out)?;
     Ok(())
 }

@@ -12,6 +12,7 @@ use ottla_wire::common::{suggest, topic_name};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::exit::Failure;
+use crate::java_exception::CAUSED_BY;
 
 /// A topic that `--topic` may select.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -213,6 +214,7 @@ pub async fn unlisted_topic_error(
 ) -> Failure {
     if !kafkas_words && is_hidden(admin, name).await {
         return Failure::new(format!("not authorized to access topic '{name}'"))
+            .with_code(ErrorCode::TopicAuthorizationFailed)
             .advise("this user lacks Describe on it");
     }
     not_found_error(name, all, kafkas_words)
@@ -235,7 +237,11 @@ fn not_found_error(name: &str, all: &[Candidate], kafkas_words: bool) -> Failure
             .illegal_argument();
     }
 
-    let failure = Failure::new(format!("topic '{name}' does not exist")).illegal_argument();
+    // Scripts search for the exception of Kafka's tool, and its cause gives the error its code.
+    let cause = ErrorCode::UnknownTopicOrPartition.exception_class();
+    let failure = Failure::new(format!("topic '{name}' does not exist")).with_java_exception(
+        format!("java.lang.IllegalArgumentException{CAUSED_BY}{cause}"),
+    );
     with_suggestion(failure, name, all.iter().map(|candidate| &candidate.name))
 }
 

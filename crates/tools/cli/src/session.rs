@@ -2,7 +2,7 @@
 //!
 //! Invariant: results go to [`Session::out`], and everything else (errors, warnings, prompts,
 //! progress) to standard error. `KAFKA_CLI_COMPAT=4.3` uses exactly Kafka's streams and exit codes
-//! instead.
+//! instead. With `--output json`, a failure also ends the results with an error object.
 //!
 //! Invariant: control characters written to a terminal are escaped ([`super::terminal`]), and a
 //! warning, an error or a prompt is one line.
@@ -33,13 +33,14 @@ use super::args::Options;
 use super::connect_error::{self, ConnectError};
 use super::consent::{Consent, is_yes};
 use super::exit::{Exit, Failure, Usage, is_broken_pipe};
-use super::format::{Format, wants_color};
+use super::format::{Format, typed_format, wants_color};
+use super::json_error::{JsonError, TrackedStdout};
 use super::local_broker::{self, LocalBroker};
 use super::progress::{self, BoxedFuture, WithProgress};
 pub use super::retry_notices::NOTICE_DELAY;
 use super::suggestion::{Suggestions, TypedFlags};
 use super::terminal::{EscapingWriter, printable};
-use super::{advertised, denied, java_exception, retry_notices, secret_text};
+use super::{advertised, denied, error_code, java_exception, retry_notices, secret_text};
 
 /// The maximum number of clients whose connection failures a session tracks.
 const MAX_TRACKED_CLIENTS: usize = 8;
@@ -97,6 +98,7 @@ pub struct Session {
     named_resources: Vec<(&'static str, String)>,
     /// Whether the advice about a missing permission was already printed.
     has_advised: bool,
+    pub(crate) json_error: JsonError,
 }
 
 impl Session {
@@ -113,7 +115,7 @@ impl Session {
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
             .collect::<BTreeMap<_, _>>();
 
-        let out = BufWriter::new(io::stdout());
+        let out = BufWriter::new(TrackedStdout(io::stdout()));
         let out: Box<dyn Write + Send> = if terminals.stdout {
             Box::new(EscapingWriter::output(out))
         } else {
@@ -133,6 +135,13 @@ impl Session {
         if terminals.stderr || !session.compat {
             session.err = Box::new(EscapingWriter::errors(io::stderr()));
         }
+
+        // An error in the arguments comes before `choose`, and needs the format too.
+        let words = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
+        let words: Vec<String> = words.collect();
+        let default = session.variable("KAFKA_OUTPUT").filter(|_| !session.compat);
+        session.format = Format::choose(typed_format(&words).or(default), false);
+
         session
     }
 
@@ -179,6 +188,7 @@ impl Session {
             suggestions: Arc::default(),
             named_resources: Vec::new(),
             has_advised: false,
+            json_error: JsonError::default(),
         }
     }
 
@@ -569,11 +579,10 @@ impl Session {
         message
     }
 
-    /// Formats an error. Kafka-equivalent tools append the Java exception, which scripts search
+    /// Completes an error's line. Kafka-equivalent tools append the Java exception, which scripts search
     /// for; a terminal gets only its name. Compatibility mode keeps Kafka's line unchanged, and
     /// adds a second one in place of the stack trace.
-    fn with_exception(&mut self, message: String, error: &anyhow::Error) -> String {
-        let line = self.user_error(message).to_string();
+    fn with_exception(&self, line: String, error: &anyhow::Error) -> String {
         let replaces_kafka_tool = self.compat || self.program.starts_with("kafka-");
         let Some(exception) = java_exception::from_error(error).filter(|_| replaces_kafka_tool)
         else {
@@ -606,7 +615,8 @@ impl Session {
 
     /// Prints a non-fatal error.
     pub fn warn_error(&mut self, error: &anyhow::Error) {
-        let line = self.with_exception(super::exit::one_line(error), error);
+        let line = self.user_error(super::exit::one_line(error)).to_string();
+        let line = self.with_exception(line, error);
         let _ = writeln!(self.err, "{}: {line}", self.program);
     }
 
@@ -623,9 +633,10 @@ impl Session {
     }
 
     pub fn warn(&mut self, message: impl std::fmt::Display) {
-        let message = self.user_error(message.to_string());
+        let message = self.user_error(message.to_string()).to_string();
         // Ignore write errors: stderr may be closed.
         let _ = writeln!(self.err, "{}: {message}", self.program);
+        self.json_error.record_warning(message);
     }
 
     /// Prints an ottla-only warning, unless a script could mistake it for output.
@@ -690,6 +701,9 @@ impl Session {
             line = format!("{line}; {advice}");
         }
 
+        let line = self.user_error(line).to_string();
+        self.json_error.record(self.error_code(error), &line);
+
         // Kafka's tools print the message without a prefix, and scripts may rely on that.
         let prefix = if self.compat {
             String::new()
@@ -704,6 +718,21 @@ impl Session {
         }
         let _ = writeln!(self.err, "Try '{} --help' for the options.", self.program);
         self.usage_exit
+    }
+
+    /// Records an error for `--output json` that the command prints in a layout of its own.
+    pub fn record_error(&mut self, code: &str, message: &str) {
+        let message = self.without_secrets(escape::line(message).into_owned());
+        self.json_error.record(code, &message);
+    }
+
+    fn error_code(&self, error: &anyhow::Error) -> &'static str {
+        match error_code::of(error) {
+            error_code::FAILED | error_code::REFUSED_BY_PROFILE if self.consent.is_missing() => {
+                error_code::CONFIRMATION_REQUIRED
+            }
+            code => code,
+        }
     }
 
     /// Returns an error's message. Compatibility mode omits ottla's explanations and advice.
@@ -723,12 +752,27 @@ impl Session {
 
     /// Finishes a command: flushes output, prints any error, and returns the exit code.
     pub fn conclude(&mut self, result: anyhow::Result<Exit>) -> Exit {
+        let exit = self.report_result(result);
+
+        let has_failed = exit != Exit::SUCCESS && !exit.is_from_signal();
+        let is_like_kafka = self.compat && !self.program.starts_with("ottla");
+        if has_failed && self.format == Format::Json && !is_like_kafka {
+            self.json_error.print();
+        }
+        exit
+    }
+
+    fn report_result(&mut self, result: anyhow::Result<Exit>) -> Exit {
         // Flush stdout first, so that earlier output appears before the error.
         let flushed = self.out.flush();
         let exit = match result.and_then(|exit| Ok(flushed.map(|()| exit)?)) {
             Ok(exit) => exit,
             Err(error) if is_broken_pipe(&error) => return Exit::SUCCESS,
-            Err(error) => return self.report(&error),
+            Err(error) => {
+                // The error that ends a command matters more than those of single items.
+                self.json_error.forget();
+                return self.report(&error);
+            }
         };
 
         if let Some((problem, flag)) = self.unreported_diagnosis()
@@ -737,9 +781,8 @@ impl Session {
             self.warn(advertised::explain(&problem, flag));
         }
 
-        let ended_by_signal = exit.0 > 128;
         if let Some(cause) = retry_notices::current_cause()
-            && ended_by_signal
+            && exit.is_from_signal()
             && !self.prints_kafkas_notices()
         {
             self.warn(format_args!("interrupted while retrying: {cause}"));
@@ -763,6 +806,7 @@ impl Session {
         }
         if !(self.terminals.stdin && self.terminals.stderr) {
             if requires_consent {
+                self.consent.set_missing();
                 return Err(Failure::new("confirmation required")
                     .advise("add --yes to proceed")
                     .into());

@@ -154,6 +154,7 @@ impl<'de> Visitor<'de> for Fields {
 
 fn unknown_field_hint(field: &str) -> String {
     match suggest::closest(field, FIELDS) {
+        _ if field == "error" => "the command that wrote this input has failed".to_owned(),
         Some(near) => format!("did you mean '{near}'?"),
         None if field.contains('.') => "header fields are key and value".to_owned(),
         None => format!(

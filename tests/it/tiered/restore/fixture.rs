@@ -80,7 +80,9 @@ pub(crate) fn await_backup(
 ) -> Value {
     eventually("a backup", || {
         let output = try_restore(tiered, &format!("--dry-run {options}"));
-        let report: Option<Value> = serde_json::from_slice(&output.stdout).ok().filter(&holds);
+        let report: Option<Value> = serde_json::from_slice(&output.stdout)
+            .ok()
+            .filter(|report: &Value| report.get("error").is_none() && holds(report));
         if report.is_none() {
             // Each attempt starts a process, and backups are 200 ms apart.
             std::thread::sleep(Duration::from_millis(100));

@@ -379,11 +379,14 @@ pub(super) fn missing_entity(
     }
 
     let failure = match type_ {
-        EntityType::Topics | EntityType::Brokers | EntityType::BrokerLoggers => {
+        EntityType::Topics => Failure::new(format!("topic '{name}' does not exist"))
+            .with_code(ErrorCode::UnknownTopicOrPartition),
+        EntityType::Brokers | EntityType::BrokerLoggers => {
             Failure::new(format!("{} '{name}' does not exist", type_.key()))
         }
         EntityType::Groups => {
             Failure::new(format!("group '{name}' does not exist and has no configs"))
+                .with_code(ErrorCode::GroupIdNotFound)
         }
         _ => Failure::new(format!("no client metrics subscription named '{name}'")),
     };

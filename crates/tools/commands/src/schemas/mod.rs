@@ -20,6 +20,7 @@ mod show;
 use std::ffi::OsString;
 
 use ottla_cli::args::{self, Options};
+use ottla_cli::error_code::CONNECTION_FAILED;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::session::{Session, runtime};
 use ottla_serdes_core::{Registry, SerdesError};
@@ -96,7 +97,8 @@ fn run_with_registry(
             if !is_default_unavailable {
                 return error;
             }
-            Failure::new(error.to_string())
+            CONNECTION_FAILED
+                .attach(Failure::new(error.to_string()))
                 .advise(
                     "specify one with --schema-registry URL, or run 'ottla serve --with \
                      schema-registry'",

@@ -10,6 +10,7 @@ use ottla_cli::session::Session;
 use ottla_operations::schemas::subjects::{fetch, ignore_not_found, ignore_unsupported, summary};
 use ottla_serdes_core::Version;
 use ottla_serdes_core::{Reference, RegisteredSchema, Registry, Rule, SchemaId, has_metadata};
+use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 
 pub(super) enum Wanted {
@@ -36,6 +37,7 @@ pub(super) async fn run(
                     "{} has no schema with the id {text}",
                     registry.url()
                 ))
+                .with_code(ErrorCode::ResourceNotFound)
             };
             ignore_not_found(registry.schema(*id, subject.as_deref()).await)?.ok_or_else(unknown)?
         }

@@ -137,7 +137,9 @@ impl<'a> LagSampler<'a> {
 
     async fn explain(&self, id: &str, error: ClientError) -> GroupError {
         if error.is(ErrorCode::GroupIdNotFound) && !self.suggests_names {
-            return Failure::new(format!("group '{id}' does not exist")).into();
+            return Failure::new(format!("group '{id}' does not exist"))
+                .with_code(ErrorCode::GroupIdNotFound)
+                .into();
         }
         diagnose(self.admin, Kind::Consumer, id, error).await
     }

@@ -3,7 +3,11 @@
 use ottla_serdes_core::{RegisteredSchema, Registry, SerdesError, Version};
 use ottla_wire::common::errors::Failure;
 use ottla_wire::common::suggest;
+use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
+
+/// The exception by which the tools give an unknown subject its error code.
+const SUBJECT_NOT_FOUND: &str = "SubjectNotFoundException";
 
 pub fn ignore_not_found<T>(answer: Result<T, SerdesError>) -> Result<Option<T>, SerdesError> {
     match answer {
@@ -67,6 +71,7 @@ pub async fn fetch(
     let numbers = require_versions(registry, subject, deleted).await?;
     Err(
         Failure::new(format!("'{subject}' has no version {version}"))
+            .with_code(ErrorCode::ResourceNotFound)
             .advise(format!("it has {}", format_versions(&numbers)))
             .into(),
     )
@@ -78,13 +83,16 @@ pub async fn unknown_subject(registry: &Registry, subject: &str) -> Failure {
         .is_ok_and(|numbers| !numbers.is_empty())
     {
         return Failure::new(format!("the subject '{subject}' was soft deleted"))
+            .with_java_exception(SUBJECT_NOT_FOUND.to_owned())
             .advise("'ottla schemas list --deleted' still lists it");
     }
     let advice = match similar_subject(registry, subject).await {
         Some(near) => format!("did you mean '{near}'?"),
         None => "'ottla schemas list' lists the subjects".to_owned(),
     };
-    Failure::new(format!("{} has no subject '{subject}'", registry.url())).advise(advice)
+    Failure::new(format!("{} has no subject '{subject}'", registry.url()))
+        .with_java_exception(SUBJECT_NOT_FOUND.to_owned())
+        .advise(advice)
 }
 
 pub async fn similar_subject(registry: &Registry, subject: &str) -> Option<String> {
