@@ -58,7 +58,7 @@ fn an_empty_cluster_a_missing_service_and_a_lost_broker_are_explained() {
             "--port",
             "0",
             "--timeout",
-            "1000",
+            "1s",
             "--bootstrap-server",
             &serve.broker(),
         ]))

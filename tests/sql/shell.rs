@@ -390,7 +390,7 @@ fn a_continuous_ad_hoc_query_reads_new_partitions() {
     let place = TestEnv::start_with(&[]);
     place.topic("grows", 1, &[r#"a|{"n": 0}"#]);
     let mut command = place.command(
-        "exec ottla sql --output json --query-timeout 60000 'SELECT n FROM grows EMIT CHANGES \
+        "exec ottla sql --output json --query-timeout 60s 'SELECT n FROM grows EMIT CHANGES \
          LIMIT 9'",
     );
     let mut asking = Process::spawn(command.stdout(Stdio::piped()));
@@ -455,7 +455,7 @@ fn a_filter_or_projection_keeps_its_meaning_with_emit_changes() {
 
     // The later records are newer than the query. One widens the column, and one is skipped.
     let printed = place.ok(
-        r#"ottla sql --output csv --query-timeout 60000 'SELECT d FROM a.b WHERE ROWTIME <= NOW() EMIT CHANGES LIMIT 5' >printed &
+        r#"ottla sql --output csv --query-timeout 60s 'SELECT d FROM a.b WHERE ROWTIME <= NOW() EMIT CHANGES LIMIT 5' >printed &
         until grep -qs 5 printed; do kill -0 $!; sleep 0.02; done
         printf '{"d": 6}\n{"d": 2.5}\n{"d": "x"}\n{"d": 7}\n' | ottla produce a.b; wait $! || cat printed"#,
     );
@@ -844,7 +844,7 @@ fn a_guessed_column_never_changes_a_value() {
     assert_eq!(place.rows("SELECT n FROM long.one").len(), 10_602);
 
     let ran = place.run(
-        "ottla sql --query-timeout 1 'SELECT COUNT(*) FROM long.one a, long.one b WHERE a.n <= \
+        "ottla sql --query-timeout 1ms 'SELECT COUNT(*) FROM long.one a, long.one b WHERE a.n <= \
          b.n'",
     );
     assert!(

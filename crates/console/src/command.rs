@@ -257,6 +257,10 @@ fn args_per_cluster(
     for word in options.given() {
         match word.trim_start_matches('-').split_once('=') {
             Some(("profile", _)) => {}
+            // The parser has converted the duration, and requires a unit again.
+            Some(("timeout", _)) => lines
+                .iter_mut()
+                .for_each(|line| line.push(format!("{word}ms"))),
             Some((flag, value)) if per_cluster_flags.contains(&flag) => {
                 let own = profiles.iter().enumerate().find_map(|(at, name)| {
                     Some((at, value.strip_prefix(name)?.strip_prefix('=')?))

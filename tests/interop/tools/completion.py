@@ -157,7 +157,7 @@ def local_broker(suite):
     script = """
         ip link set lo up
         "$0" serve --ephemeral >&2 & trap "kill $!" EXIT
-        "$0" topics create orders --timeout 60000 >&2
+        "$0" topics create orders --timeout 60s >&2
         offers() { OTTLA_COMPLETE_LINE=$1 "$0" complete bash | tail -n +2; }
         for try in $(seq 30); do [ -n "$(offers 'ottla consume ')" ] && break; done
         for line; do echo "$(offers "$line")"; done"""

@@ -83,7 +83,7 @@ async fn health_reports_the_loss_of_a_node_and_of_the_quorum() {
     cluster.take(3).kill();
     await_problems(
         &cluster,
-        "--timeout 1500",
+        "--timeout 1500ms",
         &[
             "brokerUnreachable",
             "noQuorumLeader",

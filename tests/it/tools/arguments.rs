@@ -441,6 +441,55 @@ async fn links_run_the_tool_of_their_name() {
     }
 }
 
+#[tokio::test]
+async fn own_commands_require_a_unit_and_explain_removed_flags() {
+    for (line, message) in [
+        (
+            "produce t --timeout 30",
+            "--timeout needs a unit, such as 30s",
+        ),
+        ("consume t --timeout=30", "--timeout needs a unit"),
+        ("topics --timeout 30", "--timeout needs a unit"),
+        ("lag --timeout 30", "--timeout needs a unit"),
+        ("lag -w 0.5", "--watch needs a unit, such as 0.5s"),
+        ("health --timeout 30", "--timeout needs a unit"),
+        ("cluster drain --timeout 30", "--timeout needs a unit"),
+        ("sql --query-timeout 30", "--query-timeout needs a unit"),
+        (
+            "produce t --timeout soon",
+            "--timeout: 'soon' is not a duration",
+        ),
+        (
+            "consume t -k a --all-partitions",
+            "--key now reads all partitions",
+        ),
+        (
+            "console-consumer --all-partitions",
+            "--key now reads all partitions",
+        ),
+        (
+            "topics apply d --recursive",
+            "subdirectories are always read",
+        ),
+        ("users remove eve --acls", "--acls no longer exists"),
+    ] {
+        let said = call(&format!("ottla {line} {SERVER}")).transcript().await;
+        assert!(
+            said.contains(message) && said.ends_with("exit code 2\n"),
+            "{said}"
+        );
+    }
+
+    for line in [
+        "ottla consume t --timeout-ms 30",
+        "ottla consumer-groups --list --timeout 30",
+        "kafka-console-producer --timeout 30",
+        "kafka-storage --timeout 30",
+    ] {
+        super::run_ok(call(&format!("{line} --help"))).await;
+    }
+}
+
 fn canonical_path(path: &std::path::Path) -> String {
     path.canonicalize()
         .expect("it exists")

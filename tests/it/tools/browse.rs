@@ -635,7 +635,7 @@ async fn a_topic_that_was_created_again_does_not_continue_the_old_one() {
 async fn stale_numbers_are_flagged_before_the_request_fails() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
-    let screen = Screen::start(call_at(&broker, "ottla browse|--timeout|600000"));
+    let screen = Screen::start(call_at(&broker, "ottla browse|--timeout|10m"));
     screen.shows(&[" t 1 0 "]).await;
     broker.signal(Signal::STOP);
     screen.shows(&["no answer for 3 s"]).await;

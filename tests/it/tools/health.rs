@@ -224,7 +224,7 @@ async fn an_unresponsive_broker_is_reported_and_invalid_options_are_rejected() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let to = format!("--bootstrap-server {}", silent.local_addr().expect("bound"));
     assert_has(
-        &health(&format!("{to} --timeout 200")).await,
+        &health(&format!("{to} --timeout 200ms")).await,
         &[
             "problem  no broker answers: ",
             "not checked, because",

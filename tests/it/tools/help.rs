@@ -1,9 +1,10 @@
-//! Tests `-h`, `--help` and the man page of every command.
+//! Tests `-h`, `--help`, the man page and the description as JSON of every command.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use regex::Regex;
+use serde_json::Value;
 use test_support::broker::Broker;
 use test_support::call::{Call, call};
 use test_support::programs;
@@ -52,6 +53,109 @@ fn captured<'a>(pattern: &Regex, text: &'a str) -> BTreeSet<&'a str> {
         .filter_map(|found| found.get(1))
         .map(|found| found.as_str())
         .collect()
+}
+
+async fn described(line: &str) -> Value {
+    serde_json::from_str(&run_ok(call(line)).await).expect("JSON")
+}
+
+fn items<'a>(object: &'a Value, key: &str) -> &'a [Value] {
+    object[key].as_array().expect(key)
+}
+
+pub(super) fn program(command: &Value) -> &str {
+    command["command"].as_str().expect("a command")
+}
+
+fn flag<'a>(command: &'a Value, name: &str) -> Option<&'a Value> {
+    items(command, "flags")
+        .iter()
+        .find(|flag| flag["name"] == name)
+}
+
+/// Returns the description of every command and subcommand that takes `--output json`.
+pub(super) async fn commands_with_json() -> Vec<Value> {
+    let all = described("ottla help --output json").await;
+    let has_json = |command: &&Value| {
+        flag(command, "--output")
+            .is_some_and(|flag| items(flag, "choices").contains(&"json".into()))
+    };
+
+    let commands: Vec<Value> = items(&all, "commands")
+        .iter()
+        .flat_map(|command| [command].into_iter().chain(items(command, "subcommands")))
+        .filter(has_json)
+        .cloned()
+        .collect();
+    assert!(commands.len() > 130, "{}", commands.len());
+    commands
+}
+
+#[tokio::test]
+async fn every_command_and_subcommand_takes_o_json_and_shows_the_flags_that_are_described() {
+    let in_help = Regex::new(r"(?m)^ {2,6}(?:-\w, )?(--[\w.-]*\w)").expect("a pattern");
+
+    for command in commands_with_json().await {
+        let program = program(&command);
+        let help = run_ok(call(&format!("{program} -o json --help"))).await;
+        assert!(help.contains(&format!("\nUsage: {program}")), "{help}");
+
+        let listed = items(&command, "flags")
+            .iter()
+            .filter(|flag| flag["hidden"] == false)
+            .filter_map(|flag| flag["name"].as_str());
+        let (flags, _) = help.split_once("\nExit status:").expect(program);
+        assert_eq!(
+            captured(&in_help, flags),
+            BTreeSet::from_iter(listed),
+            "{program}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_subcommand_has_only_its_own_flags() {
+    for (name, own, other) in [
+        ("connect restart", "--only-failed", "--listeners"),
+        ("schemas check", "--against", "--permanent"),
+        ("cluster drain", "--throttle", "--leaders-only"),
+        ("cluster init", "--with", "--profile"),
+        ("users list", "--profile", "--password-file"),
+        ("profile use", "--none", "--read-only"),
+        ("sql test", "--filter", "--execute"),
+        ("storage format", "--standalone", "--profile"),
+        ("topics create", "--partitions", "--delete-config"),
+    ] {
+        let command = described(&format!("ottla help {name} -o json")).await;
+        assert!(
+            flag(&command, own).is_some() && flag(&command, other).is_none(),
+            "{command}"
+        );
+
+        let help = run_ok(call(&format!("ottla help {name}"))).await;
+        assert!(
+            help.contains(&format!("\nUsage: ottla {name} ")) && help.contains("\nExamples"),
+            "{help}"
+        );
+    }
+
+    let snapshot = described("ottla help connect snapshot --output json").await;
+    assert_eq!(snapshot["operands"][1]["name"], "TABLE");
+    assert_eq!(snapshot["operands"][1]["repeatable"], true);
+}
+
+#[tokio::test]
+async fn only_kafkas_names_list_the_tuning_reader_and_formatter_flags() {
+    for (short, tool, name) in [
+        ("produce", "console-producer", "--batch-size"),
+        ("produce", "console-producer", "--reader-property"),
+        ("consume", "console-consumer", "--formatter"),
+    ] {
+        for (command, is_hidden) in [(short, true), (tool, false)] {
+            let command = described(&format!("ottla help {command} -o json")).await;
+            assert_eq!(flag(&command, name).expect(name)["hidden"], is_hidden);
+        }
+    }
 }
 
 #[tokio::test]
@@ -281,10 +385,6 @@ async fn short_flags_from_other_tools_work_or_get_a_hint() {
         (
             "ottla topics alter t -r 3",
             "unknown option -r; use kafka-reassign-partitions",
-        ),
-        (
-            "ottla consume t -o json",
-            "-o means --offset here; use --output json\n",
         ),
         (
             "ottla groups reset g -e",

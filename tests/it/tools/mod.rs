@@ -41,6 +41,7 @@ mod groups;
 mod guesses;
 mod health;
 mod help;
+mod json_errors;
 pub(crate) mod json_samples;
 mod keys;
 mod lag;
@@ -72,6 +73,8 @@ pub(crate) mod screen;
 mod script_names;
 mod searching;
 mod secrets;
+#[cfg(target_os = "linux")]
+mod serve_on_terminal;
 mod serve_secure;
 mod serve_secure_file;
 mod server;

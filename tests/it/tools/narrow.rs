@@ -286,7 +286,14 @@ async fn the_long_overview_has_every_command_once() {
     ]);
 
     expected.sort_unstable();
+    let folded = overview
+        .split("\n\n")
+        .find_map(|paragraph| paragraph.strip_prefix("For existing scripts: "))
+        .expect("the compatibility names");
+    assert!(folded.contains("ksql-server-start"), "{folded}");
+
     let mut commands = commands_in(&overview);
+    commands.extend(folded.split(',').map(str::trim));
     commands.sort_unstable();
     assert_eq!(commands, expected);
     assert!(

@@ -263,7 +263,15 @@ pub fn command() -> Command {
              ottla serve --with connect\n  \
              ottla connect plugins FileStreamSource\n  \
              ottla connect apply orders.json --dry-run\n  \
+             ottla connect create orders.json\n  \
              ottla connect status\n  \
+             ottla connect show orders\n  \
+             ottla connect pause orders\n  \
+             ottla connect stop orders\n  \
+             ottla connect resume orders\n  \
+             ottla connect restart orders --only-failed\n  \
+             ottla connect delete orders\n  \
+             ottla connect move orders\n  \
              ottla connect check http://java-worker:8083\n  \
              ottla connect ledger shop\n  \
              ottla connect snapshot shop public.orders\n  \
@@ -271,7 +279,8 @@ pub fn command() -> Command {
              ottla connect resend orders --dry-run"
     ));
 
-    args::with_general_args(command)
+    let actions = ACTIONS.map(|action| (action.name, [action.flags, &CLIENT_FLAGS].concat()));
+    args::with_subcommands(args::with_general_args(command), &actions, &WORKER_FLAGS)
 }
 
 /// A request to a worker's REST API.

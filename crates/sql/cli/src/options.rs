@@ -51,6 +51,7 @@ const DIRECT_FLAGS: &[&str] = &[
     "schema-registry-password-file",
     "schema-registry-ca",
 ];
+const SHELL_FLAGS: [&[&str]; 3] = [STATEMENT_FLAGS, REMOTE_FLAGS, DIRECT_FLAGS];
 const SERVER_FLAGS: &[&str] = &[
     "bootstrap-server",
     "command-config",
@@ -199,7 +200,10 @@ pub fn command() -> Command {
         .arg(args::wait_limit("Request timeout"))
         .mut_arg("bootstrap-server", |brokers| brokers.short('b'))
         .after_help(
-            "Examples:\n  \
+            "Commands:\n  \
+             server [FILE]  Run a server for continuous queries\n  \
+             test PATH...  Run test files\n\n\
+             Examples:\n  \
              ottla sql 'SELECT * FROM orders LIMIT 10'\n  \
              ottla sql 'SELECT item, SUM(price) FROM orders GROUP BY item' -b broker:9092\n  \
              ottla serve --with sql\n  \
@@ -208,11 +212,19 @@ pub fn command() -> Command {
              ottla sql test tests/",
         );
 
-    args::with_general_args(command)
+    let command = args::with_general_args(command)
         .mut_arg("help", |help| help.short('h'))
         .mut_arg("output", |output| {
-            output.value_parser(["plain", "table", "json", "csv"])
-        })
+            output
+                .short('o')
+                .value_parser(["plain", "table", "json", "csv"])
+        });
+
+    let subcommands = [
+        ("server", SERVER_FLAGS.to_vec()),
+        ("test", TEST_FLAGS.to_vec()),
+    ];
+    args::with_subcommands(command, &subcommands, &SHELL_FLAGS.concat())
 }
 
 /// Returns the requested action. `names_brokers` says whether a flag, a variable or a profile
@@ -226,7 +238,7 @@ pub(crate) fn parse<'a>(
     let first = words.first().map(String::as_str);
     let operands = words.get(1..).unwrap_or_default();
 
-    let shell_flags = [STATEMENT_FLAGS, REMOTE_FLAGS, DIRECT_FLAGS].concat();
+    let shell_flags = SHELL_FLAGS.concat();
     let (what, allowed_flags) = match first {
         Some("test") => ("test", TEST_FLAGS),
         Some("server") => ("a server", SERVER_FLAGS),

@@ -259,7 +259,7 @@ fn command() -> Command {
              decommission           Drain a broker, wait for it to stop, and unregister it\n  \
              rebalance              Replace lost replicas; balance disks, racks and load\n  \
              balancer status        Show what the automatic balancer is doing\n  \
-             balancer pause         Pause the balancer until 'balancer resume'\n  \
+             balancer pause|resume  Pause the balancer, or let it continue\n  \
              unregister             Unregister a permanently removed broker\n  \
              unregister-controller  Unregister a permanently removed controller\n  \
              quarantine list        List stray, damaged and truncated logs\n  \
@@ -272,10 +272,16 @@ fn command() -> Command {
              kafka-cluster rebalance --bootstrap-server localhost:9092 --dry-run\n  \
              kafka-cluster balancer status --bootstrap-server localhost:9092\n  \
              kafka-cluster unregister --bootstrap-server localhost:9092 --id 3\n  \
+             kafka-cluster unregister-controller --bootstrap-server localhost:9092 --id 3\n  \
+             kafka-cluster drain --bootstrap-server localhost:9092 --id 3\n  \
+             kafka-cluster list-endpoints --bootstrap-server localhost:9092\n  \
+             kafka-cluster api-versions --bootstrap-server localhost:9092\n  \
+             kafka-cluster quarantine list --bootstrap-server localhost:9092\n  \
+             kafka-cluster scrub --bootstrap-server localhost:9092 --id 1\n  \
              kafka-cluster init cluster kafka-1 kafka-2 kafka-3 --with all",
     );
 
-    args::with_general_args(command)
+    COMMANDS.add_to(args::with_general_args(command))
 }
 
 /// A command that works on a running cluster.

@@ -114,7 +114,7 @@ fn command() -> Command {
              --dry-run",
         );
 
-    args::with_general_args(command)
+    COMMANDS.add_to(args::with_general_args(command))
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {

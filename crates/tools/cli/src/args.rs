@@ -15,10 +15,12 @@
 //! Beyond Kafka: `--execute=false` is rejected instead of read as `--execute`. The parser also
 //! understands the flags of earlier Kafka releases (`legacy_flags`), and the dashes and quotes of
 //! web pages (`pasted`). The short commands also have flags of one letter (`short_flags`). A flag
-//! that a command accepts and does not use gets a notice (`ineffective`).
+//! that a command accepts and does not use gets a notice (`ineffective`). In ottla's own commands,
+//! a duration needs a unit (`durations`).
 
 mod commands;
 mod connection;
+mod durations;
 mod ineffective;
 mod legacy_flags;
 mod misplaced;
@@ -41,8 +43,9 @@ use super::secret_text::is_secret;
 use ottla_wire::common::text::Encoding;
 use rewrite::{RewrittenArgs, rewrite};
 
-pub use commands::{Commands, ToolCommand};
+pub use commands::{Commands, ToolCommand, with_subcommands};
 pub use connection::{CLIENT_PROPERTY, Connection, REGISTRY_FLAGS, called_through_ottla};
+pub use durations::with_duration_unit;
 pub use misplaced::suggest_option;
 pub use rewrite::resolve_flag;
 
@@ -147,8 +150,8 @@ pub fn with_general_args(mut command: Command) -> Command {
     if !has_timeout {
         let timeout = if connects {
             wait_limit(
-                "Timeout for connecting and for each request. Takes milliseconds or a duration \
-                 such as 5s. The default is 60s in most tools",
+                "Timeout for connecting and for each request, such as 5s. The default is 60s in \
+                 most tools",
             )
             .help_heading("Connection")
         } else {
@@ -156,6 +159,10 @@ pub fn with_general_args(mut command: Command) -> Command {
                 .help_heading("General")
         };
         command = command.arg(timeout);
+    }
+
+    if durations::is_own_command(&command) {
+        command = command.mut_args(with_duration_unit);
     }
 
     command.next_help_heading("General").args([

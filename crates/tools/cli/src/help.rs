@@ -1,5 +1,6 @@
 //! Implements `-h`, `--help` and `--version`.
 
+mod description;
 mod layout;
 mod page;
 
@@ -8,11 +9,13 @@ use std::io::Write;
 
 use clap::{Arg, Command, ValueHint};
 
+use crate::args::Options;
 use crate::exit::{Exit, Usage};
 use crate::session::Session;
 use crate::{args, examples, terminal};
 use layout::Layout;
 
+pub use description::describe;
 pub use page::Page;
 
 /// The release of Apache Kafka whose flags and messages these tools copy.
@@ -26,19 +29,38 @@ pub fn wants_summary(words: &[impl AsRef<OsStr>]) -> bool {
     has("-h") && !has("--help")
 }
 
-/// Prints the summary if `words` have `-h`, and otherwise the full help.
+/// Returns the subcommand that the arguments name, if any.
+fn subcommand<'a>(command: &'a Command, words: &[impl AsRef<OsStr>]) -> Option<&'a Command> {
+    // The servers have flags that only their own parsers can read.
+    command.get_subcommands().next()?;
+
+    let words = args::args_to_utf8(words.iter().map(|word| word.as_ref().to_owned())).ok()?;
+    let options = Options::parse(command.clone(), &words, false).ok()?;
+    command.find_subcommand(options.stray().first()?)
+}
+
+/// Prints the summary if `words` have `-h`, and otherwise the full help. It is that of the
+/// subcommand if they name one.
 pub fn help(
     session: &mut Session,
     command: Command,
     words: &[impl AsRef<OsStr>],
 ) -> anyhow::Result<Exit> {
     let program = session.program();
+    let (command, page, program) = match subcommand(&command, words) {
+        Some(subcommand) => {
+            let name = subcommand.get_name();
+            let page = Page::of_subcommand(&command, program, name);
+            (subcommand, page, format!("{program} {name}"))
+        }
+        None => (&command, Page::new(&command, program), program.to_owned()),
+    };
+
     let width = session.width().unwrap_or(80).min(args::HELP_COLUMNS);
-    let page = Page::new(&command, program);
     let layout = Layout {
-        command: &command,
+        command,
         page: &page,
-        program,
+        program: &program,
         width,
         color: session.color(),
     };

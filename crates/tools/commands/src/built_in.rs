@@ -12,8 +12,8 @@ use ottla_cli::session::Session;
 use crate::check::{self, CheckStart};
 use crate::tool::USAGE_EXIT;
 use crate::{
-    OwnCommand, browse, certificates, completion, copy, environment, generate, health, kubernetes,
-    links, overview, profile, quickstart, restore, schemas, users,
+    OwnCommand, browse, catalog, certificates, completion, copy, environment, generate, health,
+    kubernetes, links, overview, profile, quickstart, restore, schemas, users,
 };
 
 /// Runs a command with the arguments after its name.
@@ -86,10 +86,13 @@ pub(crate) fn run(
         // not prompt for a passphrase or a fingerprint.
         "complete" => completion::run(&mut session, args, commands),
         "-V" | "--version" | "-version" => version_with_commit(&mut session, commit),
-        "help" | "-h" | "--help" | "-help" => {
-            let shows_all = args.iter().any(|word| word == "--all");
-            overview::run(&mut session, commands, shows_all)
-        }
+        "help" | "-h" | "--help" | "-help" => match catalog::wanted_names(args) {
+            Some(names) => catalog::run(&mut session, commands, &names),
+            None => {
+                let shows_all = args.iter().any(|word| word == "--all");
+                overview::run(&mut session, commands, shows_all)
+            }
+        },
         "" => overview::run(&mut session, commands, false).map(|_| USAGE_EXIT),
         flag if flag.starts_with('-') && !args.is_empty() => Err(Usage::new(
             "options go after the command, as in 'ottla topics -b HOST:PORT' or 'ottla topics \

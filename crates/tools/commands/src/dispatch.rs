@@ -11,7 +11,7 @@ use ottla_cli::tool::Tool;
 
 use crate::check::CheckStart;
 use crate::tool::{self, USAGE_EXIT};
-use crate::{OwnCommand, TOOLS, built_in, find_tool, is_script_name, short, tool_named};
+use crate::{OwnCommand, TOOLS, built_in, catalog, find_tool, is_script_name, short, tool_named};
 
 /// Tools whose mandatory prompts guard changes that Kafka makes without prompting, such as deleting
 /// topics by pattern. In other tools, mandatory prompts guard ottla-only flags.
@@ -49,7 +49,7 @@ pub fn dispatch(
     }
 
     // Otherwise the first argument is the command.
-    let mut args = rewrite_help_command(args).into_iter();
+    let mut args = rewrite_help_command(args, others).into_iter();
     let name = args
         .next()
         .unwrap_or_default()
@@ -110,7 +110,7 @@ pub(crate) fn run_tool(
                 return run_tool(target, name, usage_exit, is_script, args);
             }
             Ok(None) => {}
-            Err(error) => return session.report(&error),
+            Err(error) => return session.conclude(Err(error)),
         }
     }
 
@@ -136,17 +136,36 @@ fn split_program(args: Vec<OsString>) -> (OsString, Vec<OsString>) {
 }
 
 /// Turns `help topics` into `topics --help`, and `help topics create` into `topics create --help`.
-fn rewrite_help_command(args: Vec<OsString>) -> Vec<OsString> {
-    match &args[..] {
-        [help, command, rest @ ..] if help == "help" && command != "--all" => {
-            // Only the verbs of short commands have a help page of their own.
-            let verb = rest.first().filter(|verb| short::is_verb(command, verb));
-
-            let mut rewritten = vec![command.clone()];
-            rewritten.extend(verb.cloned());
-            rewritten.push("--help".into());
-            rewritten
-        }
-        _ => args,
+/// The description as JSON is left to `built_in`.
+fn rewrite_help_command(args: Vec<OsString>, others: &[OwnCommand]) -> Vec<OsString> {
+    let [help, command, rest @ ..] = &args[..] else {
+        return args;
+    };
+    let is_flag = command.as_encoded_bytes().starts_with(b"-");
+    if help != "help" || is_flag || catalog::wanted_names(&args[1..]).is_some() {
+        return args;
     }
+
+    // Other commands would take the word for an operand, or reject it.
+    let verb = rest.first().filter(|verb| {
+        short::is_verb(command, verb) || has_subcommand(&command.to_string_lossy(), verb, others)
+    });
+
+    let mut rewritten = vec![command.clone()];
+    rewritten.extend(verb.cloned());
+    rewritten.push("--help".into());
+    rewritten
+}
+
+fn has_subcommand(name: &str, verb: &OsString, others: &[OwnCommand]) -> bool {
+    let tools = TOOLS.iter().map(|tool| tool.command);
+    let built_in = built_in::BUILT_IN.iter().map(|&(command, _)| command);
+    let others = others.iter().map(|other| other.command);
+
+    tools.chain(built_in).chain(others).any(|command| {
+        let command = command();
+        let is_named =
+            command.get_name().trim_start_matches("kafka-") == name.trim_start_matches("kafka-");
+        is_named && command.find_subcommand(verb).is_some()
+    })
 }

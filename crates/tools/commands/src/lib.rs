@@ -27,6 +27,7 @@ mod tool;
 
 // The commands that only `ottla` has.
 mod browse;
+mod catalog;
 mod certificates;
 mod check;
 mod completion;

@@ -124,54 +124,13 @@ const GROUPS: &[(&str, &[&str])] = &[
             "broker-api-versions",
         ],
     ),
-    (
-        "Schema Registry",
-        &[
-            "schemas",
-            "schema-registry",
-            "schema-registry-start",
-            "schema-registry-stop",
-        ],
-    ),
-    (
-        "Kafka Connect",
-        &[
-            "connect",
-            "connect-standalone",
-            "connect-distributed",
-            "connect-internal-topics",
-            "mirror-maker",
-            "connect-mirror-maker",
-        ],
-    ),
-    (
-        "SQL",
-        &[
-            "sql",
-            "ksql",
-            "ksql-server-start",
-            "ksql-server-stop",
-            "ksql-test-runner",
-            "run-ksql-test",
-        ],
-    ),
-    (
-        "Confluent's console tools",
-        &[
-            "avro-console-consumer",
-            "avro-console-producer",
-            "json-schema-console-consumer",
-            "json-schema-console-producer",
-            "protobuf-console-consumer",
-            "protobuf-console-producer",
-        ],
-    ),
+    ("Schema Registry", &["schemas", "schema-registry"]),
+    ("Kafka Connect", &["connect", "mirror-maker"]),
+    ("SQL", &["sql"]),
     ("Security", &["users", "certificates", "delegation-tokens"]),
     (
         "Servers and storage",
         &[
-            "server-start",
-            "server-stop",
             "environment",
             "storage",
             "check",
@@ -180,25 +139,46 @@ const GROUPS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "Benchmarks and tests",
+        "Benchmarks",
         &[
             "producer-perf-test",
             "consumer-perf-test",
             "share-consumer-perf-test",
             "e2e-latency",
-            "verifiable-producer",
-            "verifiable-consumer",
-            "verifiable-share-consumer",
-            "transactional-message-copier",
-            "client-compatibility",
         ],
     ),
-    (
-        "Setup",
-        &["profile", "completion", "install-man", "links", "run-class"],
-    ),
+    ("Setup", &["profile", "completion", "install-man", "links"]),
 ];
 const OTHER_GROUP_TITLE: &str = "Other commands";
+
+/// The commands that exist only for Kafka's and Confluent's scripts, and that share one line.
+const COMPATIBILITY_NAMES: &[&str] = &[
+    "avro-console-consumer",
+    "avro-console-producer",
+    "json-schema-console-consumer",
+    "json-schema-console-producer",
+    "protobuf-console-consumer",
+    "protobuf-console-producer",
+    "server-start",
+    "server-stop",
+    "schema-registry-start",
+    "schema-registry-stop",
+    "connect-standalone",
+    "connect-distributed",
+    "connect-internal-topics",
+    "connect-mirror-maker",
+    "ksql",
+    "ksql-server-start",
+    "ksql-server-stop",
+    "ksql-test-runner",
+    "run-ksql-test",
+    "verifiable-producer",
+    "verifiable-consumer",
+    "verifiable-share-consumer",
+    "transactional-message-copier",
+    "client-compatibility",
+    "run-class",
+];
 
 /// Maps command names from other Kafka CLIs to their ottla equivalents.
 const SYNONYMS: &[(&[&str], &str)] = &[
@@ -317,11 +297,17 @@ fn print_all(session: &mut Session, commands: &[(String, String)]) -> io::Result
     groups.push((
         OTHER_GROUP_TITLE,
         rows()
+            .filter(|(name, _)| !COMPATIBILITY_NAMES.contains(name))
             .filter(|(name, _)| !GROUPS.iter().any(|(_, names)| names.contains(name)))
             .collect(),
     ));
 
     print(session, &groups)?;
+
+    let folded = format!("For existing scripts: {}", COMPATIBILITY_NAMES.join(", "));
+    let width = session.width().map_or(usize::MAX, |_| COLUMNS);
+    writeln!(session.out, "\n{}", wrap_words(&folded, width).join("\n"))?;
+
     writeln!(
         session.out,
         "\nRun 'ottla COMMAND -h' for help on a command. Run 'ottla links DIR' to install"

@@ -25,6 +25,21 @@ use serde_json::json;
 /// How long `create` and `use` wait for the cluster of a read-only or confirm-first profile.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The flags of `create`, besides those of the registry.
+const CREATE_FLAGS: [&str; 11] = [
+    "bootstrap-server",
+    "command-config",
+    "command-property",
+    "connect-to",
+    "password-command",
+    "token-command",
+    "connect-url",
+    "sql-url",
+    "use",
+    "read-only",
+    "ask-first",
+];
+
 /// Connects to a protected profile's cluster to cache its id.
 fn cache_cluster_id(session: &mut Session, name: &str, entry: &Entry) -> anyhow::Result<()> {
     let is_protected = entry.read_only || entry.ask_first;
@@ -154,7 +169,13 @@ pub(super) fn command() -> Command {
         .next_help_heading("Use options")
         .arg(flag("none", "Unset the current profile"))
         .after_help(
-            "Examples:\n  \
+            "Commands:\n  \
+             list  List the profiles (the default)\n  \
+             create NAME  Save a connection\n  \
+             use NAME  Set the current profile\n  \
+             show [NAME]  Show a profile's settings\n  \
+             delete NAME  Delete a profile\n\n\
+             Examples:\n  \
              ottla profile create prod --bootstrap-server kafka1:9092,kafka2:9092 --read-only\n  \
              ottla profile create test --bootstrap-server localhost:9092 --schema-registry \
              http://localhost:8081\n  \
@@ -162,10 +183,26 @@ pub(super) fn command() -> Command {
              --token-command 'oidc-token kafka'\n  \
              ottla profile create staging -b kafka:9092 --connect-to kafka:9092=localhost:19092\n  \
              ottla profile use prod\n  \
+             ottla profile list\n  \
+             ottla profile show prod\n  \
+             ottla profile delete test\n  \
              kafka-topics --list --profile prod",
         );
 
-    args::with_general_args(command).mut_arg("connect-to", |arg| arg.help_heading("Create options"))
+    let command = args::with_general_args(command)
+        .mut_arg("connect-to", |arg| arg.help_heading("Create options"));
+
+    let actions = [
+        ("list", Vec::new()),
+        (
+            "create",
+            [&CREATE_FLAGS[..], &schema_registry::FLAGS[..]].concat(),
+        ),
+        ("use", vec!["none"]),
+        ("show", Vec::new()),
+        ("delete", Vec::new()),
+    ];
+    args::with_subcommands(command, &actions, &[])
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
@@ -179,21 +216,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         return Err(Usage(format!("unexpected argument '{extra}'")).into());
     }
 
-    let create_flags = [
-        "bootstrap-server",
-        "command-config",
-        "command-property",
-        "connect-to",
-        "password-command",
-        "token-command",
-        "connect-url",
-        "sql-url",
-        "use",
-        "read-only",
-        "ask-first",
-    ];
-
-    if let Some(flag) = create_flags
+    if let Some(flag) = CREATE_FLAGS
         .iter()
         .chain(&schema_registry::FLAGS)
         .find(|flag| action != "create" && options.has(flag))

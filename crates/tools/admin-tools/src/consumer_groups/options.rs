@@ -87,12 +87,12 @@ pub(crate) fn command() -> clap::Command {
             optional_value(
                 "watch",
                 "SECONDS",
-                "With --describe: refresh, with rates [default: 2]",
+                "With --describe: refresh, with rates [default: 2s]",
             )
             .long_help(
                 "Refresh the lag at this interval until you press q or Ctrl-C, with rates and the \
                  time to catch up. A terminal shows the largest lag first. A pipe gets one block, \
-                 or one line of JSON, for each refresh [default: 2]",
+                 or one line of JSON, for each refresh [default: 2s]",
             ),
         ])
         .next_help_heading("Check the lag")

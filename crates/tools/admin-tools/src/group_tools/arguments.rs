@@ -58,7 +58,7 @@ const NO_EXECUTE_WARNING: &str = "WARN: No action will be performed as the --exe
 pub(crate) fn base_command(name: &'static str, about: &'static str) -> Command {
     args::command(name, about)
         .args(connection_args())
-        .arg(value("timeout", "MS", "Request timeout [default: 30000]").help_heading("Connection"))
+        .arg(value("timeout", "MS", "Request timeout [default: 30s]").help_heading("Connection"))
 }
 
 /// Returns the names of the flags for one topic and for all topics.

@@ -95,7 +95,7 @@ fn command() -> Command {
          controller.properties add-controller",
     );
 
-    args::with_general_args(command)
+    COMMANDS.add_to(args::with_general_args(command))
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {

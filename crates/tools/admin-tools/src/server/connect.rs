@@ -108,7 +108,7 @@ fn topics_command() -> Command {
         ),
     ])
     .after_help("Examples:\n  connect-internal-topics create --worker-config worker.properties");
-    args::with_general_args(command)
+    TOPICS_COMMANDS.add_to(args::with_general_args(command))
 }
 
 fn standalone(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
@@ -202,7 +202,7 @@ fn topics(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     command.args(
         session
             .wait_limit()
-            .map(|limit| format!("--timeout={}", limit.as_millis())),
+            .map(|limit| format!("--timeout={}ms", limit.as_millis())),
     );
 
     command.args(

@@ -72,7 +72,7 @@ const COMMANDS: Commands = Commands {
 };
 
 fn command() -> Command {
-    with_general_args(
+    let command = with_general_args(
         args::command("storage", "Format or inspect the log directories of a node").args([
             COMMANDS.arg(),
             file(
@@ -123,7 +123,9 @@ fn command() -> Command {
             )
             .alias("S"),
         ]),
-    )
+    );
+
+    COMMANDS.add_to(command)
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {

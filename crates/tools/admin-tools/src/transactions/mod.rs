@@ -171,7 +171,8 @@ fn command() -> Command {
          --partition 0 --start-offset 42",
     );
 
-    args::with_general_args(command).mut_arg("version", |version| version.alias("v"))
+    let command = args::with_general_args(command).mut_arg("version", |version| version.alias("v"));
+    COMMANDS.add_to(command)
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {

@@ -2,8 +2,8 @@
 //!
 //! Beyond Kafka: options may appear before or after the subcommand.
 
-use clap::Arg;
 use clap::builder::PossibleValuesParser;
+use clap::{Arg, Command};
 use ottla_wire::common::suggest;
 
 use super::Options;
@@ -21,7 +21,52 @@ pub struct Commands {
     pub commands: &'static [ToolCommand],
 }
 
+/// Adds subcommands to a complete definition, each with the flags that its help shows. The parser
+/// does not use them.
+///
+/// A subcommand comes with the ids of its own flags. It also gets the flags that are neither
+/// another's nor among `only_without`, which apply only if there is no subcommand.
+pub fn with_subcommands(
+    command: Command,
+    subcommands: &[(&'static str, Vec<&str>)],
+    only_without: &[&str],
+) -> Command {
+    let is_shared = |id: &str| {
+        !only_without.contains(&id) && !subcommands.iter().any(|(_, own)| own.contains(&id))
+    };
+
+    let define = |(name, own): &(&'static str, Vec<&str>)| {
+        let takes = |id: &str| own.contains(&id) || is_shared(id);
+        let connects = command.get_arguments().any(|arg| {
+            let id = arg.get_id().as_str();
+            matches!(id, "bootstrap-server" | "schema-registry" | "url") && takes(id)
+        });
+
+        let flags = command.get_arguments().filter_map(|arg| {
+            let id = arg.get_id().as_str();
+            match arg.get_help_heading() {
+                _ if arg.get_long().is_none() || !takes(id) => None,
+                Some("Connection") if !connects && is_shared(id) => None,
+                Some("Connection" | "General") => Some(arg.clone()),
+                // The other headings tell the subcommands apart.
+                _ => Some(arg.clone().help_heading(None::<&'static str>)),
+            }
+        });
+        super::command(name, "").args(flags).hide(true)
+    };
+
+    let defined: Vec<Command> = subcommands.iter().map(define).collect();
+    command.disable_help_subcommand(true).subcommands(defined)
+}
+
 impl Commands {
+    /// Gives each subcommand its own help. `command` is the tool's complete definition.
+    pub fn add_to(&self, command: Command) -> Command {
+        let subcommands = self.commands.iter();
+        let subcommands = subcommands.map(|own| (own.name, own.options.to_vec()));
+        with_subcommands(command, &Vec::from_iter(subcommands), &[])
+    }
+
     fn names(&self) -> impl Iterator<Item = &'static str> {
         self.commands.iter().map(|command| command.name)
     }

@@ -52,11 +52,14 @@ pub fn called_through_ottla(command: Command) -> Command {
     command.bin_name(OTTLA)
 }
 
+pub(super) fn is_called_through_ottla(command: &Command) -> bool {
+    command.get_bin_name() == Some(OTTLA)
+}
+
 /// Expands shorthand addresses and timeouts in `--name=value` arguments.
 pub(super) fn expand(command: &Command, words: &mut [String]) {
     // When invoked as `kafka-*`, an address without a port stays an error.
-    let is_ottla =
-        command.get_bin_name() == Some(OTTLA) || !command.get_name().starts_with("kafka-");
+    let is_ottla = is_called_through_ottla(command) || !command.get_name().starts_with("kafka-");
     let has = |id: &str| command.get_arguments().any(|arg| arg.get_id() == id);
     for word in words {
         let Some((flag, value)) = word.split_once('=') else {
@@ -68,8 +71,8 @@ pub(super) fn expand(command: &Command, words: &mut [String]) {
             "--bootstrap-server" | "--to-bootstrap-server" | "--broker-list" if is_ottla => {
                 format!("{flag}={}", with_default_port(value))
             }
-            "--timeout" | "--timeout-ms" => match time::duration_ms(value) {
-                // In the console producer a plain `--timeout` is linger.ms; `5s` means a real
+            "--timeout" | "--timeout-ms" | "--query-timeout" => match time::duration_ms(value) {
+                // In `kafka-console-producer` a plain `--timeout` is linger.ms; `5s` means a real
                 // timeout.
                 Ok(millis) if has("max-block-ms") => format!("--max-block-ms={millis}"),
                 Ok(millis) => format!("{flag}={millis}"),

@@ -1,11 +1,11 @@
-//! Handles renamed and removed flags of earlier Kafka releases, which tutorials still show.
+//! Handles renamed and removed flags of earlier releases, which tutorials and scripts still have.
 
 use clap::{Arg, Command};
 
 use super::{Arity, arity};
 use crate::exit::Usage;
 
-/// How a flag has changed since an earlier Kafka release.
+/// How a flag has changed since an earlier release.
 #[derive(Clone, Copy)]
 enum FlagChange {
     /// The flag was renamed, and takes the same values.
@@ -19,7 +19,9 @@ enum FlagChange {
     Gone(&'static str),
 }
 
-/// A flag that only one tool had follows the name of that tool.
+const KEY_READS_ALL: FlagChange = FlagChange::Gone("--key now reads all partitions; remove it");
+
+/// A flag that only some commands had follows the end of their names.
 const LEGACY_FLAGS: &[(&str, FlagChange)] = &[
     ("broker-list", FlagChange::Renamed("bootstrap-server")),
     ("whitelist", FlagChange::Renamed("include")),
@@ -126,6 +128,16 @@ const LEGACY_FLAGS: &[(&str, FlagChange)] = &[
         "value-serializer",
         FlagChange::Gone("values are sent as typed; remove --value-serializer"),
     ),
+    ("consume all-partitions", KEY_READS_ALL),
+    ("console-consumer all-partitions", KEY_READS_ALL),
+    (
+        "topics apply recursive",
+        FlagChange::Gone("subdirectories are always read; remove it"),
+    ),
+    (
+        "users acls",
+        FlagChange::Gone("a user's allow rules and quotas are always removed too; remove it"),
+    ),
 ];
 
 /// How the parser handles a legacy flag.
@@ -167,7 +179,7 @@ pub(super) fn read<'a>(
     let in_tool = format!("{} {name}", command.get_name());
     let Some((_, outcome)) = LEGACY_FLAGS
         .iter()
-        .find(|(former, _)| *former == name || *former == in_tool)
+        .find(|(former, _)| *former == name || (former.contains(' ') && in_tool.ends_with(former)))
     else {
         return Ok(None);
     };

@@ -8,7 +8,7 @@ use clap::{Arg, Command};
 use ottla_wire::common::suggest;
 
 use super::legacy_flags::{self, Handling};
-use super::{Arity, OtherTools, arity, connection, misplaced, pasted, short_flags};
+use super::{Arity, OtherTools, arity, connection, durations, misplaced, pasted, short_flags};
 use crate::exit::Usage;
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -55,6 +55,19 @@ fn find_shorthand<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
         _ => return None,
     };
     find_exact(command, long)
+}
+
+/// Expands `-o` before an output format, also in a command where that letter has another meaning.
+fn expand_output(command: &Command, word: &str, next: Option<&String>) -> Option<String> {
+    let attached = word.strip_prefix("-o")?.trim_start_matches('=');
+    let (format, long) = match attached {
+        "" => (next?.as_str(), "--output".to_owned()),
+        _ => (attached, format!("--output={attached}")),
+    };
+
+    let formats = find_exact(command, "output")?.get_possible_values();
+    let is_format = formats.iter().any(|known| known.matches(format, false));
+    is_format.then_some(long)
 }
 
 /// Builds the error for the flag `name` among the arguments `typed`.
@@ -154,6 +167,8 @@ pub(super) fn rewrite(
         }
 
         if !strict && let Some(long) = connection::expand_property(command, &word) {
+            word = long;
+        } else if !strict && let Some(long) = expand_output(command, &word, args.front()) {
             word = long;
         } else if let Some((long, rest)) = short_flags::expand(command, &word)? {
             word = long;
@@ -264,7 +279,7 @@ pub(super) fn rewrite(
                 .rest
                 .into_iter()
                 .for_each(|rest| args.push_front(rest));
-            value = Some(normalized.text);
+            value = Some(durations::read(command, arg, name, normalized.text, typed)?);
         }
 
         if takes == Arity::Values {

@@ -19,6 +19,8 @@ pub struct Page {
     pub description: Vec<String>,
     /// The name and summary of each subcommand.
     pub commands: Vec<(String, String)>,
+    /// The operands of a subcommand, such as `[TABLE...]` or `list|purge`.
+    pub(super) operands: Vec<String>,
     /// The long names of the flags for `-h`, the most important first.
     pub(super) common_flags: Vec<&'static str>,
     pub exit_codes: BTreeMap<u8, &'static str>,
@@ -27,18 +29,24 @@ pub struct Page {
     pub examples: Vec<String>,
 }
 
-/// Looks up an entry of `file`. `kafka-topics`, `ottla topics` and `topics` share an entry.
+/// Returns the part of a name that `kafka-topics`, `ottla topics` and `topics` share.
+fn entry_key(name: &str) -> &str {
+    name.trim_start_matches("kafka-")
+        .trim_start_matches("ottla ")
+}
+
+/// Looks up a command's entry in `file`.
 fn entry(file: &'static str, name: &str) -> Option<&'static str> {
-    fn key(name: &str) -> &str {
-        name.trim_start_matches("kafka-")
-            .trim_start_matches("ottla ")
-    }
     let mut entries = file
         .split("\n# ")
         .skip(1)
         .filter_map(|entry| entry.split_once('\n'));
     entries
-        .find(|(names, _)| names.split(", ").any(|listed| key(listed) == key(name)))
+        .find(|(names, _)| {
+            names
+                .split(", ")
+                .any(|listed| entry_key(listed) == entry_key(name))
+        })
         .map(|(_, entry)| entry)
 }
 
@@ -129,6 +137,47 @@ impl Page {
                 .collect();
         }
 
+        page
+    }
+
+    /// Builds the page of a subcommand from those parts of its `parent`'s page that name it.
+    pub(super) fn of_subcommand(parent: &Command, program: &str, name: &str) -> Page {
+        let mut page = Page::new(parent, program);
+
+        let mentions = |text: &str| {
+            let mut words = text.split([' ', '\n']);
+            words.any(|word| word.trim_matches([',', '.', ':', '\'']) == name)
+        };
+        page.description.retain(|paragraph| mentions(paragraph));
+        page.exit_codes
+            .retain(|code, meaning| matches!(code, 0..=2 | 130) || mentions(meaning));
+
+        let is_parent = |word: &str| entry_key(word) == entry_key(parent.get_name());
+        page.examples.retain(|example| {
+            let words = example.split(' ').skip_while(|word| !is_parent(word));
+            let words: Vec<&str> = words.collect();
+            // The subcommand follows the program, or the value of one of its flags.
+            let is_flag = |at: usize| words[at].starts_with('-');
+            (1..words.len())
+                .find(|&at| !is_flag(at) && !is_flag(at - 1))
+                .is_some_and(|at| words[at] == name)
+        });
+
+        // A subcommand with actions of its own has a row for each of them.
+        let mut rows = std::mem::take(&mut page.commands);
+        rows.retain(|(usage, _)| usage.split(' ').next() == Some(name));
+        let operands = rows.iter().map(|(usage, _)| usage[name.len()..].trim());
+        let operands = Vec::from_iter(operands).join("|");
+
+        page.operands = operands.split_whitespace().map(str::to_owned).collect();
+        let usage = format!("{program} {name} {operands}");
+        page.usages = vec![format!("{} [OPTIONS]", usage.trim_end())];
+        page.common_flags.clear();
+
+        if !rows.is_empty() {
+            let abouts = rows.iter().map(|(_, about)| about.as_str());
+            page.about = Vec::from_iter(abouts).join(". ");
+        }
         page
     }
 

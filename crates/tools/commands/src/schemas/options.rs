@@ -213,6 +213,7 @@ pub(crate) fn command() -> Command {
              Examples:\n  \
              ottla schemas\n  \
              ottla schemas show orders-value 2\n  \
+             ottla schemas list --prefix orders\n  \
              ottla schemas show --id 17\n  \
              ottla schemas register order.avsc --subject orders-value\n  \
              ottla schemas check order.avsc --subject orders-value\n  \
@@ -224,7 +225,14 @@ pub(crate) fn command() -> Command {
              ottla schemas migrate https://old-registry:8081 --source-config old.properties"
         ));
 
-    args::with_general_args(command)
+    let actions = ACTIONS
+        .iter()
+        .map(|action| (action.name, action.flags.to_vec()));
+    args::with_subcommands(
+        args::with_general_args(command),
+        &Vec::from_iter(actions),
+        &[],
+    )
 }
 
 pub(super) enum Request {

@@ -2,6 +2,7 @@
 
 use clap::builder::StyledStr;
 use clap::{Arg, Command};
+use ottla_cli::args::with_duration_unit;
 use ottla_cli::exit::Usage;
 use ottla_cli::tool::Tool;
 
@@ -90,6 +91,28 @@ const SHORT_FLAGS: [(char, &str); 9] = [
     ('h', "help"),
 ];
 
+/// The flags that work in a short command but that its help omits, because `-X`, `--format` and
+/// `--input` do the same.
+const UNLISTED_FLAGS: [&str; 17] = [
+    "batch-size",
+    "enable-systest-events",
+    "formatter",
+    "formatter-config",
+    "formatter-property",
+    "line-reader",
+    "max-block-ms",
+    "max-memory-bytes",
+    "message-send-max-retries",
+    "metadata-expiry-ms",
+    "reader-config",
+    "reader-property",
+    "request-required-acks",
+    "request-timeout-ms",
+    "retry-backoff-ms",
+    "socket-buffer-size",
+    "sync",
+];
+
 impl ShortCommand {
     /// Returns the words after `ottla`, such as `topics create`.
     pub(crate) fn name(&self) -> String {
@@ -120,6 +143,12 @@ impl ShortCommand {
         names.iter().chain(&["Connection", "General"]).any(is_named) && !except.iter().any(is_named)
     }
 
+    /// Returns whether a flag is one of this command's own, or one of the tool's that applies.
+    pub(crate) fn accepts(&self, arg: &Arg) -> bool {
+        let is_own = |own: &Arg| own.get_id() == arg.get_id();
+        self.takes(arg) || (self.own_flags)().iter().any(is_own)
+    }
+
     /// Builds the clap command. Inapplicable flags are hidden, not removed, for better errors.
     pub(crate) fn command(&self) -> Command {
         let tool = (self.tool.command)();
@@ -140,7 +169,11 @@ impl ShortCommand {
         let mut inherited: Vec<Arg> = tool
             .get_arguments()
             .filter(|arg| own_flags.iter().all(|own| own.get_id() != arg.get_id()))
-            .map(|arg| arg.clone().hide(arg.is_hide_set() || !self.takes(arg)))
+            .map(|arg| {
+                let is_unlisted = UNLISTED_FLAGS.contains(&arg.get_id().as_str());
+                arg.clone()
+                    .hide(arg.is_hide_set() || is_unlisted || !self.takes(arg))
+            })
             .collect();
         // List the command-specific flags first in the help.
         inherited
@@ -163,6 +196,10 @@ impl ShortCommand {
                     .short(letter)
                     .help(BOOTSTRAP_HELP)
                     .long_help(BOOTSTRAP_HELP),
+                "timeout" if self.nouns == ["produce"] => arg
+                    .help("How long to wait for the cluster, such as 5s [default: 60s]")
+                    .long_help(None::<&str>)
+                    .help_heading("Connection"),
                 "dry-run" if self.nouns != ["produce"] => arg
                     .help("Preview the changes without applying them")
                     .long_help(None::<&str>),
@@ -174,7 +211,7 @@ impl ShortCommand {
             .name(format!("ottla {}", self.name()))
             .override_usage(format!("{} [OPTIONS]", self.usage()))
             .args(operands)
-            .args(flags)
+            .args(flags.map(with_duration_unit))
             .after_help(self.examples_in_both_forms())
     }
 

@@ -117,13 +117,10 @@ fn translate(short: &ShortCommand, typed: &Options, has_verb: bool) -> Result<Op
     let command = (short.tool.command)();
     let own_flags = (short.own_flags)();
 
-    let applies = |arg: &Arg| {
-        let is_own = own_flags.iter().any(|own| own.get_id() == arg.get_id());
-        short.takes(arg) || is_own || short.action == Some(arg.get_id().as_str())
-    };
+    let applies = |arg: &Arg| short.accepts(arg) || short.action == Some(arg.get_id().as_str());
     let misplaced = command
         .get_arguments()
-        .find(|arg| !applies(arg) && typed.has(arg.get_id().as_str()));
+        .find(|arg| typed.has(arg.get_id().as_str()) && !applies(arg));
     if let Some(arg) = misplaced {
         let hint = find_by_noun(short.nouns[0])
             .into_iter()

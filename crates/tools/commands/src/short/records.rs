@@ -238,7 +238,6 @@ fn translate_start_offset(args: &mut ShortArgs) -> Result<(), Usage> {
             args.add(property_flag, "auto.offset.reset=earliest");
         }
         "end" | "latest" | "newest" => args.add(property_flag, "auto.offset.reset=latest"),
-        "json" => return Err(Usage::new("-o means --offset here; use --output json")),
         _ if offset.contains("..") => args.add("offset", offset),
         _ => match offset.parse::<i64>() {
             Ok(back @ ..0) => args.add("tail", back.unsigned_abs().to_string()),

@@ -218,7 +218,7 @@ fn short_commands_translate_to_tool_flags() {
             "--topic=t --header=a:b:c --header=d:e=f",
         ),
         ("lag --watch readers", "--watch --group=readers --describe"),
-        ("lag -w 5", "--watch=5 --all-groups --describe"),
+        ("lag -w 5s", "--watch=5 --all-groups --describe"),
         ("groups describe g -v", "--verbose --group=g --describe"),
         ("groups -v", "Kafka's"),
         (

@@ -79,11 +79,20 @@ pub(super) fn command() -> Command {
         ),
     ]);
 
-    args::with_general_args(
+    let command = args::with_general_args(
         command
             .args(args::connection_args())
             .arg(args::wait_limit("Request timeout").help_heading("Connection")),
-    )
+    );
+
+    let password_flags = vec!["file", "format", "password-file"];
+    let actions = [
+        ("list", Vec::new()),
+        ("add", password_flags.clone()),
+        ("password", password_flags),
+        ("remove", Vec::new()),
+    ];
+    args::with_subcommands(command, &actions, &[])
 }
 
 pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<Exit> {
@@ -202,7 +211,9 @@ fn parse(options: &Options) -> Result<Request, Usage> {
 }
 
 fn unknown_user(user: &str) -> Failure {
-    Failure::new(format!("there is no user '{user}'")).advise("'ottla users' lists them")
+    Failure::new(format!("there is no user '{user}'"))
+        .with_code(ErrorCode::ResourceNotFound)
+        .advise("'ottla users' lists them")
 }
 
 fn mechanisms(stored: &[ScramCredentialInfo]) -> impl Iterator<Item = Mechanism> {
