@@ -196,7 +196,7 @@ async fn only_stored_offsets_of_assigned_partitions_are_committed() {
 }
 
 #[tokio::test]
-async fn a_record_from_before_a_reset_is_not_stored() {
+async fn a_record_from_before_a_reset_or_with_another_topic_is_not_stored() {
     let properties = [
         ("enable.auto.offset.store", "false"),
         ("enable.auto.commit", "false"),
@@ -210,6 +210,13 @@ async fn a_record_from_before_a_reset_is_not_stored() {
     consumer.seek_to_beginning(&[]).expect("assigned");
     let new = consumer.recv().await.expect("a record");
     assert_eq!(old, new);
+
+    let mut changed = new.clone();
+    changed.topic = "t".into();
+    assert_eq!(
+        consumer.store_offset_from_record(&changed),
+        Err(ConsumerError::UnknownRecord(partition()))
+    );
 
     for (record, expected) in [(old, vec![]), (new, vec![1])] {
         consumer

@@ -8,6 +8,7 @@ mod consumer;
 mod consumer_positions;
 mod consumer_protocol;
 mod consumer_state;
+mod default_reset;
 mod departed_brokers;
 pub(crate) mod fake_broker;
 mod fetch_sessions;

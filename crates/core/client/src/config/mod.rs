@@ -576,6 +576,17 @@ impl ClientConfig {
         Ok(self)
     }
 
+    /// Makes a consumer treat `auto.offset.reset` as set, so that the default `latest` skips
+    /// records wherever Kafka's consumer does.
+    pub fn with_kafka_offset_reset(mut self) -> ClientConfig {
+        if !self.of_share_group
+            && let Some((_, source @ Source::Default)) = self.values.get_mut("auto.offset.reset")
+        {
+            *source = Source::Flag;
+        }
+        self
+    }
+
     /// Overrides `default.api.timeout.ms` for an admin client or consumer. The value may be shorter
     /// than the request timeout.
     pub fn with_call_timeout(mut self, timeout: Duration) -> ClientConfig {

@@ -44,6 +44,11 @@ pub enum ConsumerError {
     #[error("{0} is not assigned to this consumer")]
     NotAssigned(TopicPartition),
     #[error(
+        "the record of {0} is not from this consumer, or its topic was replaced; pass the original \
+         record, or use store_offset"
+    )]
+    UnknownRecord(TopicPartition),
+    #[error(
         "To use the group management or offset commit APIs, you must provide a valid group.id in \
          the consumer configuration."
     )]

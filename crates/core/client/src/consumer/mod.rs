@@ -29,6 +29,7 @@ pub(crate) mod fetched;
 mod group;
 mod hook;
 mod membership;
+mod new_partitions;
 pub(crate) mod observer;
 pub(crate) mod offsets;
 pub(crate) mod partition_reader;
@@ -390,6 +391,9 @@ impl Consumer {
         state.check_usable()?;
         if matches!(state.subscription, Subscription::Manual) {
             state.assign([]);
+        }
+        if self.shared.settings.avoids_skipping {
+            state.new_partitions.subscribe(&subscription);
         }
         state.subscription = subscription;
         state.error = None;

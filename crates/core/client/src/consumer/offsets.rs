@@ -2,7 +2,7 @@
 //!
 //! Source: `ConsumerCoordinator` (`OffsetFetchResponseHandler`), KIP-709.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use super::{ConsumerError, OffsetAndMetadata, Shared};
 use crate::cluster::{AutoCreate, Cluster, CoordinatorKind, Topics};
 use crate::error::{ApiError, ClientError};
+use crate::metadata::Metadata;
 use crate::pool::Use;
 
 /// The last version that identifies topics by name.
@@ -25,6 +26,8 @@ const MIN_REQUIRE_STABLE_VERSION: i16 = 7;
 const MIN_BATCHED_VERSION: i16 = 8;
 /// The first OffsetFetch version with the member id and epoch (KIP-848).
 const MIN_VERSION_WITH_MEMBER: i16 = 9;
+/// Limits the partitions that are inferred from an assignment, which another member may have made.
+const MAX_UNSEEN_SIBLINGS: i32 = 10_000;
 
 /// Returns the group's committed offsets of some partitions; those without one are left out.
 pub(super) async fn committed(
@@ -54,8 +57,70 @@ pub(super) async fn committed(
     }
 }
 
+/// What decides where a group starts to read some partitions.
+pub(super) struct GroupOffsets {
+    pub(super) offsets: BTreeMap<TopicPartition, OffsetAndMetadata>,
+    /// Their topics for which the group has any offset; `None` if that makes no difference.
+    pub(super) topics: Option<BTreeSet<String>>,
+}
+
+/// Fetches the committed offsets of partitions that need a position, without retrying.
+pub(super) async fn try_fetch_for_start(
+    shared: &Shared,
+    partitions: &[TopicPartition],
+) -> Result<GroupOffsets, ClientError> {
+    let group = shared.settings.group_id.as_deref().unwrap_or_default();
+    let offsets = try_fetch_committed(shared, group, partitions).await?;
+    if !shared.settings.avoids_skipping || !shared.state().subscription.is_group_managed() {
+        return Ok(GroupOffsets {
+            offsets,
+            topics: None,
+        });
+    }
+
+    let mut topics: BTreeSet<String> = offsets.keys().map(|key| key.topic.clone()).collect();
+    let siblings = siblings(&shared.cluster.metadata(), partitions, &topics);
+    if !siblings.is_empty() {
+        // Only their existence matters, so the transactions of other members need not end first.
+        let found = fetch(&shared.cluster, group, false, false, &|| None, &siblings).await?;
+        topics.extend(found.into_keys().map(|partition| partition.topic));
+    }
+
+    Ok(GroupOffsets {
+        offsets,
+        topics: Some(topics),
+    })
+}
+
+/// Returns the other partitions of the topics of `partitions`, except for the topics in `skipped`.
+fn siblings(
+    metadata: &Metadata,
+    partitions: &[TopicPartition],
+    skipped: &BTreeSet<String>,
+) -> Vec<TopicPartition> {
+    let mut indexes: BTreeMap<&String, BTreeSet<i32>> = BTreeMap::new();
+    for TopicPartition { topic, partition } in partitions {
+        if !skipped.contains(topic) {
+            indexes.entry(topic).or_default().insert(*partition);
+        }
+    }
+
+    let mut siblings = Vec::new();
+    for (topic, own) in indexes {
+        // The metadata may not have the topic or its newest partitions yet.
+        let known = metadata.topic(topic).map(|topic| topic.partitions.len());
+        let known = known.and_then(|count| i32::try_from(count).ok());
+        let highest = own
+            .last()
+            .map_or(0, |last| (*last).min(MAX_UNSEEN_SIBLINGS));
+        let others = (0..known.unwrap_or(0).max(highest)).filter(|index| !own.contains(index));
+        siblings.extend(others.map(|index| TopicPartition::new(topic.clone(), index)));
+    }
+    siblings
+}
+
 /// Fetches the committed offsets without retrying.
-pub(super) async fn try_fetch_committed(
+async fn try_fetch_committed(
     shared: &Shared,
     group: &str,
     partitions: &[TopicPartition],
@@ -91,6 +156,18 @@ pub async fn fetch_committed(
     member: &(dyn Fn() -> Option<(String, i32)> + Sync),
     partitions: &[TopicPartition],
 ) -> Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ClientError> {
+    fetch(cluster, group, prefers_ids, true, member, partitions).await
+}
+
+/// As [`fetch_committed`]. Unless `wants_stable` is set, an open transaction is no error.
+async fn fetch(
+    cluster: &Cluster,
+    group: &str,
+    prefers_ids: bool,
+    wants_stable: bool,
+    member: &(dyn Fn() -> Option<(String, i32)> + Sync),
+    partitions: &[TopicPartition],
+) -> Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ClientError> {
     let coordinator = cluster.coordinator(CoordinatorKind::Group, group).await?;
     let connection = cluster.connection(coordinator, Use::General).await?;
 
@@ -119,7 +196,7 @@ pub async fn fetch_committed(
     let version = connection.version_up_to::<OffsetFetchRequest>(max_version)?;
 
     let mut request = OffsetFetchRequest {
-        require_stable: version >= MIN_REQUIRE_STABLE_VERSION,
+        require_stable: wants_stable && version >= MIN_REQUIRE_STABLE_VERSION,
         ..Default::default()
     };
     if version >= MIN_BATCHED_VERSION {

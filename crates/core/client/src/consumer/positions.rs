@@ -49,7 +49,11 @@ impl Consumer {
             ..
         } = offset.into();
         self.with_partition(partition, |state| {
-            state.seek(partition, offset, leader_epoch)
+            let is_assigned = state.seek(partition, offset, leader_epoch);
+            if let Some(assigned) = state.partition_mut(partition) {
+                assigned.is_sought = true;
+            }
+            is_assigned
         })
     }
 

@@ -62,6 +62,7 @@ impl State {
         if self.subscription.is_group_managed() {
             self.must_leave = true;
             self.rebalance_end = None;
+            self.new_partitions = Default::default();
             self.assign([]);
         }
         self.subscription = next;

@@ -27,6 +27,13 @@ pub(super) enum SeekTarget {
     Time(i64),
     /// This many offsets before the end, or the beginning if there are fewer.
     BeforeEnd(i64),
+    /// The offset at which to continue after `position` was out of range, without skipping records.
+    /// That is the beginning, because a log that has shrunk may have new records at any offset. But
+    /// if the caller chose the position (`is_sought`), it is the nearest offset that exists.
+    AfterOutOfRange {
+        position: i64,
+        is_sought: bool,
+    },
 }
 
 /// A seek target to resolve, with the partition's current leader epoch.
@@ -46,18 +53,26 @@ pub(super) async fn resolve_offsets(
     queries: &[OffsetQuery],
 ) -> Result<ResolvedOffsets, ClientError> {
     let first_lookups = queries.iter().map(|query| match query.target {
-        SeekTarget::Beginning => (query, EARLIEST),
+        SeekTarget::Beginning | SeekTarget::AfterOutOfRange { .. } => (query, EARLIEST),
         SeekTarget::End | SeekTarget::BeforeEnd(_) => (query, LATEST),
         SeekTarget::Time(timestamp) => (query, timestamp.max(0)),
     });
     let mut found = list_offsets(shared, leader, first_lookups).await?;
 
-    // A tail seek also needs the log start, and a timestamp without a match needs the log end.
+    // A tail seek also needs the log start. A timestamp without a match needs the log end, and so
+    // does a seek beyond it.
     let mut second_lookups = Vec::new();
     for query in queries {
         match (query.target, found.get(&query.partition)) {
             (SeekTarget::BeforeEnd(_), Some(Ok(_))) => second_lookups.push((query, EARLIEST)),
             (SeekTarget::Time(_), Some(Ok(..0))) => second_lookups.push((query, LATEST)),
+            (
+                SeekTarget::AfterOutOfRange {
+                    position,
+                    is_sought: true,
+                },
+                Some(Ok(beginning)),
+            ) if position >= *beginning => second_lookups.push((query, LATEST)),
             _ => {}
         }
     }
@@ -76,6 +91,7 @@ pub(super) async fn resolve_offsets(
             (SeekTarget::BeforeEnd(count), Some(Ok(end)), Ok(beginning)) => {
                 Ok(end.saturating_sub(count.max(0)).max(beginning))
             }
+            (SeekTarget::AfterOutOfRange { position, .. }, _, Ok(end)) => Ok(position.min(end)),
             _ => other,
         };
         found.insert(query.partition.clone(), offset);

@@ -66,6 +66,9 @@ pub(super) struct Settings {
     pub(super) group_remote_assignor: Option<String>,
     pub(super) client_rack: String,
     pub(super) auto_offset_reset: OffsetReset,
+    /// Whether `auto.offset.reset` is `latest` only by default. It then applies to where reading
+    /// first starts, and skips no records after that.
+    pub(super) avoids_skipping: bool,
     pub(super) auto_create: AutoCreate,
     pub(super) exclude_internal_topics: bool,
     /// `None` disables automatic commits.
@@ -120,6 +123,9 @@ impl Settings {
             return Err(ConfigError::rule("heartbeat.interval.ms", message).into());
         }
 
+        let auto_offset_reset =
+            OffsetReset::parse(config.string("auto.offset.reset").unwrap_or("latest"))?;
+
         Ok(Settings {
             auto_commit_interval: (auto_commit && group_id.is_some())
                 .then(|| config.millis("auto.commit.interval.ms")),
@@ -129,9 +135,9 @@ impl Settings {
             by_consumer_protocol,
             group_remote_assignor: given("group.remote.assignor"),
             client_rack: given("client.rack").unwrap_or_default(),
-            auto_offset_reset: OffsetReset::parse(
-                config.string("auto.offset.reset").unwrap_or("latest"),
-            )?,
+            auto_offset_reset,
+            avoids_skipping: auto_offset_reset == OffsetReset::Latest
+                && !config.is_set("auto.offset.reset"),
             auto_create: if config.boolean("allow.auto.create.topics") {
                 AutoCreate::Allowed
             } else {

@@ -7,7 +7,7 @@
 //! Source: `SubscriptionState`, `FetchBuffer`, `FetchCollector`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_wire::common::pattern::Pattern;
@@ -17,6 +17,7 @@ use ottla_wire::protocol::batch::BatchError;
 use tokio::time::Instant;
 
 use super::fetched::{CompletedFetch, RecordVisitor};
+use super::new_partitions::NewPartitions;
 use super::seek_target::SeekTarget;
 use super::seen_epochs::SeenEpochs;
 use super::{ConsumerError, ConsumerRecord, OffsetAndMetadata, RebalanceEvent};
@@ -74,6 +75,8 @@ pub(super) enum FetchPrerequisite {
     Committed,
     /// The offset that `auto.offset.reset` gives.
     Policy,
+    /// As [`FetchPrerequisite::Policy`], in a partition that has appeared since reading began.
+    PolicyForNew,
     /// The offset of this seek target.
     Find(SeekTarget),
     /// A log truncation check after a leader change (KIP-320).
@@ -102,6 +105,10 @@ pub(super) struct PartitionState {
     pub(super) offset_epoch: Option<i32>,
     /// The next offset to fetch. It is ahead of `offset` by the buffered records.
     pub(super) fetch_offset: i64,
+    /// Whether the caller chose the position, and no fetch has confirmed it yet.
+    pub(super) is_sought: bool,
+    /// Whether the position was discarded with its cluster, which makes the partition a new one.
+    pub(super) is_recreated: bool,
     /// The leader epoch in which the position was last validated.
     pub(super) checked_epoch: Option<i32>,
     /// The last leader and its epoch under `topic_id`, until a request to it fails.
@@ -149,6 +156,8 @@ impl PartitionState {
             offset: -1,
             offset_epoch: None,
             fetch_offset: -1,
+            is_sought: false,
+            is_recreated: false,
             checked_epoch: None,
             leader: None,
             buffered: 0,
@@ -184,6 +193,28 @@ impl PartitionState {
             leader_epoch: self.offset_epoch,
             metadata: String::new(),
         })
+    }
+
+    /// Returns what the partition needs if its group has no offset for it.
+    pub(super) fn need_without_commit(&self, is_new: bool) -> FetchPrerequisite {
+        if is_new || self.is_recreated {
+            FetchPrerequisite::PolicyForNew
+        } else {
+            FetchPrerequisite::Policy
+        }
+    }
+
+    /// Returns what the partition needs if its position is out of range.
+    pub(super) fn need_out_of_range(&self, avoids_skipping: bool) -> FetchPrerequisite {
+        // A negative offset never existed, so no records were deleted after it.
+        if avoids_skipping && self.offset >= 0 {
+            FetchPrerequisite::Find(SeekTarget::AfterOutOfRange {
+                position: self.offset,
+                is_sought: self.is_sought,
+            })
+        } else {
+            FetchPrerequisite::Policy
+        }
     }
 
     /// Returns the replica to read from instead of the leader.
@@ -332,6 +363,9 @@ pub(super) struct State {
     pub(super) incarnation: u64,
     /// Only in the leader of a classic group: the topics of all members.
     pub(super) group_topics: BTreeSet<String>,
+    pub(super) new_partitions: NewPartitions,
+    /// If commits send stored offsets: each [`PartitionState::record_topic`] that is still in use.
+    record_topics: BTreeMap<TopicPartition, Vec<Weak<str>>>,
 }
 
 impl State {
@@ -418,6 +452,8 @@ impl State {
             self.seen_epochs.forget(partition);
         }
         self.drop_stale();
+        self.record_topics
+            .retain(|_, topics| topics.iter().any(|topic| topic.strong_count() > 0));
     }
 
     /// Adds one partition to the assignment, discarding any previous state.
@@ -491,10 +527,16 @@ impl State {
         let partitions: Vec<TopicPartition> = self.assigned.keys().cloned().collect();
         for partition in partitions {
             let need = match self.assigned[&partition].need {
+                FetchPrerequisite::Find(SeekTarget::AfterOutOfRange { .. }) => {
+                    FetchPrerequisite::Committed
+                }
                 FetchPrerequisite::Find(target) => FetchPrerequisite::Find(target),
                 _ => FetchPrerequisite::Committed,
             };
             self.clear_position(&partition, need);
+            if let Some(assigned) = self.assigned.get_mut(&partition) {
+                assigned.is_recreated = true;
+            }
         }
     }
 
@@ -575,9 +617,23 @@ impl State {
         if let Some(assigned) = self.current(&fetched.partition, fetched.serial) {
             assigned.fetch_offset = end.max(assigned.fetch_offset);
             assigned.buffered += 1;
+            let is_first = assigned.record_topic.is_none();
             fetched.topic = Arc::clone(assigned.record_topic.get_or_insert(fetched.topic));
+
+            if is_first && self.commits_stored_offsets {
+                let topics = self.record_topics.entry(fetched.partition.clone());
+                let topics = topics.or_default();
+                topics.retain(|topic| topic.strong_count() > 0);
+                topics.push(Arc::downgrade(&fetched.topic));
+            }
             self.buffer.push_back(fetched);
         }
+    }
+
+    /// Returns whether `topic` is an allocation that this consumer gave to the partition's records.
+    pub(super) fn is_record_topic(&self, partition: &TopicPartition, topic: &Arc<str>) -> bool {
+        let mut known = self.record_topics.get(partition).into_iter().flatten();
+        known.any(|known| std::ptr::addr_eq(known.as_ptr(), Arc::as_ptr(topic)))
     }
 
     /// Returns up to `max` records and moves the positions past them. Returns a stored error

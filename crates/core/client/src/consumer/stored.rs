@@ -26,6 +26,9 @@ impl Consumer {
     /// As [`Consumer::store_offset`], with the offset after a record that this consumer returned.
     /// All earlier records of its partition must be processed too. Also ignores a record from
     /// before the partition was assigned again or reset, or its topic or cluster was recreated.
+    ///
+    /// Fails with [`ConsumerError::UnknownRecord`] if the record is from another consumer or its
+    /// `topic` was replaced. A clone of the record is accepted.
     pub fn store_offset_from_record(&self, record: &ConsumerRecord) -> Result<(), ConsumerError> {
         let mut next = OffsetAndMetadata::from(record.offset.saturating_add(1));
         next.leader_epoch = record.leader_epoch;
@@ -49,9 +52,13 @@ impl Consumer {
         let mut state = self.shared.state();
         state.check_usable()?;
         state.should_explain_store = false;
+        let is_known = record.is_none_or(|record| state.is_record_topic(partition, &record.topic));
         let assigned = state
             .partition_mut(partition)
             .ok_or_else(|| ConsumerError::NotAssigned(partition.clone()))?;
+        if !is_known {
+            return Err(ConsumerError::UnknownRecord(partition.clone()));
+        }
 
         let is_current = record.is_none_or(|record| {
             let topic = assigned.record_topic.as_ref();

@@ -91,6 +91,9 @@ impl ClientProperties {
         for &(key, value) in defaults {
             config = config.or_default(key, value)?;
         }
+        if mode.defaults_to_latest {
+            config = config.with_kafka_offset_reset();
+        }
         Ok(config)
     }
 }

@@ -21,7 +21,7 @@ use crate::admin::IsolationLevel;
 use crate::consumer::fetch_session::{FetchParams, FetchSession, ResponseKind};
 use crate::consumer::fetched::CompletedFetch;
 use crate::consumer::settings::OffsetReset;
-use crate::consumer::state::{FetchPrerequisite, State};
+use crate::consumer::state::State;
 use crate::consumer::{ConsumerError, Shared};
 use crate::error::{ApiError, ClientError};
 use crate::metadata::Broker;
@@ -170,6 +170,7 @@ fn handle_partition(
         ErrorCode::None => {
             observe(&data);
             assigned.succeeded();
+            assigned.is_sought = false;
             assigned.checked_epoch = assigned
                 .checked_epoch
                 .or((asked.leader_epoch >= 0).then_some(asked.leader_epoch));
@@ -247,7 +248,8 @@ fn handle_partition(
                 "the fetch position is out of range"
             );
             observe(&data);
-            state.clear_position(&asked.partition, FetchPrerequisite::Policy);
+            let need = assigned.need_out_of_range(settings.avoids_skipping);
+            state.clear_position(&asked.partition, need);
             Ok(())
         }
         code => {

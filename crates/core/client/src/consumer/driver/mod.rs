@@ -31,7 +31,7 @@ use super::fetch_session::FetchSession;
 use super::seek_target::{self, OffsetQuery, SeekTarget};
 use super::seen_epochs::SeenEpochs;
 use super::state::{FetchPrerequisite, MAX_BUFFERED_FETCHES, PartitionState, Subscription};
-use super::{ConsumerError, OffsetAndMetadata, Shared, offsets};
+use super::{ConsumerError, Shared, offsets};
 use crate::cluster::{AutoCreate, CoordinatorKind, Topics};
 use crate::error::ClientError;
 use crate::metadata::Metadata;
@@ -61,7 +61,7 @@ enum JobResult {
     },
     Committed {
         asked: Vec<PartitionRequest>,
-        result: Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ClientError>,
+        result: Result<offsets::GroupOffsets, ClientError>,
     },
     Reset {
         asked: Vec<PartitionRequest>,
@@ -263,10 +263,9 @@ impl Driver {
         for partition in state.recreated_partitions(&metadata) {
             tracing::warn!(
                 %partition,
-                "the topic was deleted and created again: the position is reset as \
-                 auto.offset.reset says"
+                "the topic was deleted and created again: the position is reset"
             );
-            state.clear_position(&partition, FetchPrerequisite::Policy);
+            state.clear_position(&partition, FetchPrerequisite::PolicyForNew);
         }
 
         let mut plan = RequestPlan::default();
@@ -281,9 +280,8 @@ impl Driver {
     fn start_committed_lookup(&mut self, asked: Vec<PartitionRequest>) {
         let shared = Arc::clone(&self.shared);
         self.jobs.spawn(async move {
-            let group = shared.settings.group_id.clone().unwrap_or_default();
             let partitions: Vec<_> = asked.iter().map(|asked| asked.partition.clone()).collect();
-            let result = offsets::try_fetch_committed(&shared, &group, &partitions).await;
+            let result = offsets::try_fetch_for_start(&shared, &partitions).await;
             JobResult::Committed { asked, result }
         });
     }
@@ -398,18 +396,23 @@ impl Driver {
         now: Instant,
     ) -> Instant {
         let max_age = self.shared.settings.metadata_max_age;
+        let is_new_subscription = self.shared.state().new_partitions.needs_metadata;
         // `None` needs no metadata, `Some(None)` all topics, and `Some(Some(_))` the named ones.
         let subscribed = match subscription {
             Subscription::Topics(topics) => Some(Some(topics.clone())),
             // A pattern subscription needs metadata for all topics.
             Subscription::Pattern(_) => Some(None),
+            // One listing tells the topics that exist now from those that are created later.
+            Subscription::ServerPattern(_) if is_new_subscription => Some(None),
             Subscription::None | Subscription::ServerPattern(_) | Subscription::Manual => None,
         };
 
+        let subscribed_at = self.subscribed_at.filter(|_| subscribed.is_some());
         let mut wants_all_topics = false;
         if let Some(subscribed) = subscribed {
             let is_stale = self.subscribed_at.is_none_or(|at| now >= at + max_age)
-                || self.subscribed != subscribed;
+                || self.subscribed != subscribed
+                || is_new_subscription;
             match subscribed {
                 Some(topics) if is_stale => wanted.extend(topics),
                 Some(topics) => wanted.extend(
@@ -421,8 +424,7 @@ impl Driver {
             }
         }
 
-        let next_check = self
-            .subscribed_at
+        let next_check = subscribed_at
             .map_or(now + max_age, |at| at + max_age)
             .max(now + Duration::from_millis(50));
         if self.metadata_in_flight || (wanted.is_empty() && !wants_all_topics) {
@@ -493,7 +495,7 @@ impl Driver {
             }
             Ok(response) => {
                 failed |= self.report_topic_errors(&response, names.is_some());
-                self.note_subscription_refresh(names.as_ref());
+                self.note_subscription_refresh(names.as_ref(), &response);
             }
         }
 
@@ -536,18 +538,28 @@ impl Driver {
 
     /// Records that the subscription's metadata is fresh, if the request covered all of it. `names`
     /// is `None` after a request for all topics.
-    fn note_subscription_refresh(&mut self, names: Option<&BTreeSet<String>>) {
-        let subscription = self.shared.state().watched();
-        self.subscribed = match subscription {
+    fn note_subscription_refresh(
+        &mut self,
+        names: Option<&BTreeSet<String>>,
+        response: &MetadataResponse,
+    ) {
+        let state = &mut *self.shared.state();
+        self.subscribed = match state.watched() {
             Subscription::Topics(topics)
                 if names.is_some_and(|names| names.is_superset(&topics)) =>
             {
                 Some(topics)
             }
-            Subscription::Pattern(_) if names.is_none() => None,
+            Subscription::Pattern(_) | Subscription::ServerPattern(_) if names.is_none() => None,
             _ => return,
         };
         self.subscribed_at = Some(Instant::now());
+
+        if self.shared.settings.avoids_skipping {
+            state
+                .new_partitions
+                .note_metadata(&state.subscription, response);
+        }
     }
 
     /// Returns whether only other members subscribe to a topic, so that its errors can be ignored.
@@ -634,7 +646,15 @@ impl RequestPlan {
                 assigned.lookup_in_flight = true;
                 return;
             }
-            assigned.need = FetchPrerequisite::Policy;
+            assigned.need = assigned.need_without_commit(false);
+        }
+
+        if assigned.need == FetchPrerequisite::PolicyForNew {
+            assigned.need = if settings.avoids_skipping {
+                FetchPrerequisite::Find(SeekTarget::Beginning)
+            } else {
+                FetchPrerequisite::Policy
+            };
         }
 
         if assigned.need == FetchPrerequisite::Policy {

@@ -11,9 +11,11 @@ use ottla_wire::protocol::messages::offset_for_leader_epoch_request::{
 use ottla_wire::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
 use super::{Driver, PartitionRequest};
+use crate::consumer::offsets::GroupOffsets;
+use crate::consumer::seek_target::{self, SeekTarget};
 use crate::consumer::settings::OffsetReset;
 use crate::consumer::state::FetchPrerequisite;
-use crate::consumer::{ConsumerError, OffsetAndMetadata, Shared, seek_target};
+use crate::consumer::{ConsumerError, Shared};
 use crate::error::ClientError;
 use crate::pool::Use;
 use crate::retry::{Recovery, recovery};
@@ -26,7 +28,7 @@ impl Driver {
     pub(super) fn finish_committed(
         &mut self,
         asked: Vec<PartitionRequest>,
-        result: Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ClientError>,
+        result: Result<GroupOffsets, ClientError>,
     ) {
         if let Err(error) = &result {
             self.recover(error, None);
@@ -46,15 +48,24 @@ impl Driver {
             match &result {
                 Ok(found) => {
                     assigned.succeeded();
-                    match found.get(&asked.partition) {
-                        Some(offset) => {
-                            assigned.need = FetchPrerequisite::Nothing;
-                            assigned.offset = offset.offset;
-                            assigned.fetch_offset = offset.offset;
-                            assigned.offset_epoch = offset.leader_epoch;
-                            assigned.min_stored_offset = offset.offset;
-                        }
-                        None => assigned.need = FetchPrerequisite::Policy,
+                    if let Some(offset) = found.offsets.get(&asked.partition) {
+                        assigned.need = FetchPrerequisite::Nothing;
+                        assigned.offset = offset.offset;
+                        assigned.fetch_offset = offset.offset;
+                        assigned.offset_epoch = offset.leader_epoch;
+                        assigned.min_stored_offset = offset.offset;
+                        continue;
+                    }
+
+                    let topic_id = assigned.topic_id;
+                    let is_new = found.topics.as_ref().is_some_and(|topics| {
+                        let has_offsets = topics.contains(&asked.partition.topic);
+                        state
+                            .new_partitions
+                            .is_new(&asked.partition, topic_id, has_offsets)
+                    });
+                    if let Some(assigned) = state.partition_mut(&asked.partition) {
+                        assigned.need = assigned.need_without_commit(is_new);
                     }
                 }
                 Err(error) => {
@@ -99,12 +110,12 @@ impl Driver {
             };
             let error = match found {
                 Ok(offset) => {
+                    log_reset(&asked.partition, &assigned.need, offset);
                     assigned.succeeded();
                     assigned.need = FetchPrerequisite::Nothing;
                     assigned.offset = offset;
                     assigned.fetch_offset = offset;
                     assigned.offset_epoch = None;
-                    tracing::info!(partition = %asked.partition, offset, "the position was reset");
                     continue;
                 }
                 Err(error) => error,
@@ -219,7 +230,8 @@ impl Driver {
                 });
                 assigned.back_off(shared.cluster.backoff().pause(assigned.failures));
             } else if is_end_unknown {
-                state.clear_position(&asked.partition, FetchPrerequisite::Policy);
+                let need = assigned.need_out_of_range(shared.settings.avoids_skipping);
+                state.clear_position(&asked.partition, need);
             } else {
                 state.seek(&asked.partition, end.end_offset, Some(end.leader_epoch));
             }
@@ -230,6 +242,32 @@ impl Driver {
             shared.cluster.expire_topic(&topic);
         }
         shared.ready.notify_waiters();
+    }
+}
+
+/// Logs that `need` was resolved to `offset`, as a warning if records are lost or read again.
+fn log_reset(partition: &TopicPartition, need: &FetchPrerequisite, offset: i64) {
+    match *need {
+        FetchPrerequisite::Find(SeekTarget::AfterOutOfRange { position, .. })
+            if position < offset =>
+        {
+            tracing::warn!(
+                %partition,
+                position,
+                offset,
+                "records were deleted before they were read; continuing at the start of the log"
+            );
+        }
+        FetchPrerequisite::Find(SeekTarget::AfterOutOfRange {
+            position,
+            is_sought: false,
+        }) => tracing::warn!(
+            %partition,
+            position,
+            offset,
+            "the log no longer has the position; reading it again from its start"
+        ),
+        _ => tracing::info!(%partition, offset, "the position was reset"),
     }
 }
 
