@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use ottla_client_core::ClientError;
 use ottla_client_core::cluster::{AutoCreate, Cluster, Topics};
 use ottla_client_core::config::{ClientConfig, ClientKind};
 use ottla_client_core::pool::Use;
@@ -269,7 +270,7 @@ async fn records_get_offsets_and_batches_share_them() {
     )
     .await;
     let deliveries = send_all(&producer, 100).await;
-    producer.flush().await;
+    producer.flush().await.expect("delivered");
     assert_eq!(
         offsets(deliveries).await,
         (0..100).map(Some).collect::<Vec<_>>()
@@ -279,7 +280,10 @@ async fn records_get_offsets_and_batches_share_them() {
         1,
         "one batch, as nothing was full and nothing had lingered"
     );
-    assert!(producer.close(Duration::from_secs(60)).await);
+    producer
+        .close(Duration::from_secs(60))
+        .await
+        .expect("closed");
 
     let record = ProducerRecord {
         topic: "t",
@@ -600,10 +604,8 @@ async fn a_panicking_callback_does_not_affect_other_records() {
         value: Some(b"0"),
         ..Default::default()
     };
-    producer
-        .send_with(record, |_| panic!("a bug of the caller"))
-        .await
-        .expect("accepted");
+    let sent = producer.send_with(record, |_| panic!("a bug of the caller"));
+    drop(sent.await.expect("accepted"));
 
     for number in 1..3 {
         assert_eq!(
@@ -683,10 +685,10 @@ async fn a_batch_that_is_too_large_is_split() {
                     .expect("no panic")
                     .insert(number, outcome.expect("delivered").offset);
             };
-            producer.send_with(record, note).await.expect("accepted");
+            drop(producer.send_with(record, note).await.expect("accepted"));
         }
 
-        producer.flush().await;
+        producer.flush().await.expect("delivered");
         assert_eq!(fixture.log.lock().expect("no panic").values(), numbers(20));
         assert_eq!(
             *outcomes.lock().expect("no panic"),
@@ -827,7 +829,8 @@ async fn closing_with_zero_timeout_fails_pending_records() {
     let delivery = producer.send_with(record, note).await.expect("accepted");
 
     broker.wait_for::<ProduceRequest>(1).await;
-    assert!(!producer.close(Duration::ZERO).await);
+    let closed = producer.close(Duration::ZERO).await;
+    assert!(matches!(closed, Err(ClientError::TimedOut { .. })));
     assert_eq!(
         delivery.wait().await.expect_err("closed").to_string(),
         "the producer was closed"
@@ -840,11 +843,11 @@ async fn closing_with_zero_timeout_fails_pending_records() {
 }
 
 #[tokio::test]
-async fn a_producer_that_is_dropped_while_it_closes_sends_no_more() {
+async fn a_discarding_producer_that_is_dropped_while_it_closes_sends_no_more() {
     let broker = with_metadata(FakeBrokerBuilder::new().await, &[1])
         .on::<ProduceRequest>(|_, _| Action::Silence)
         .start();
-    let producer = producer(&broker.servers(), &[]).await;
+    let producer = ottla_client_core::discard_on_drop(producer(&broker.servers(), &[]).await);
     let delivery = producer
         .send(ProducerRecord {
             topic: "t",
@@ -1237,12 +1240,12 @@ async fn callback_order(producer: &Producer, values: &[String]) -> Vec<String> {
         };
         let order = Arc::clone(&order);
         let value = value.clone();
-        producer
-            .send_with(record, move |_| order.lock().expect("no panic").push(value))
-            .await
-            .expect("accepted");
+        let note = move |_| order.lock().expect("no panic").push(value);
+        drop(producer.send_with(record, note).await.expect("accepted"));
     }
-    assert!(producer.close(Duration::from_secs(60)).await);
+    // Some callers have a record rejected.
+    let closed = producer.close(Duration::from_secs(60)).await;
+    assert!(!matches!(closed, Err(ClientError::TimedOut { .. })));
     order.lock().expect("no panic").clone()
 }
 
@@ -1332,25 +1335,60 @@ async fn a_flush_waits_for_a_callback_that_is_still_running() {
         may_end.recv().expect("the test runs");
     };
 
-    producer
-        .send_with(
-            ProducerRecord {
-                topic: "t",
-                value: Some(b"a"),
-                ..Default::default()
-            },
-            callback,
-        )
-        .await
-        .expect("accepted");
+    let record = ProducerRecord {
+        topic: "t",
+        value: Some(b"a"),
+        ..Default::default()
+    };
+    drop(
+        producer
+            .send_with(record, callback)
+            .await
+            .expect("accepted"),
+    );
 
     has_begun.recv().expect("a result");
     let is_flushed = tokio::select! {
         biased;
-        () = producer.flush() => true,
+        _ = producer.flush() => true,
         () = std::future::ready(()) => false,
     };
     end.send(()).expect("the callback waits");
     assert!(!is_flushed, "the caller would miss the failure");
-    producer.flush().await;
+    producer.flush().await.expect_err("rejected");
+}
+
+#[tokio::test]
+async fn flush_and_close_return_the_first_failure_once() {
+    let mut codes = [
+        ErrorCode::InvalidRecord,
+        ErrorCode::InvalidTimestamp,
+        ErrorCode::TopicAuthorizationFailed,
+    ]
+    .into_iter();
+    let fixture = broker(&[1], Box::new(move |_, _| codes.next().and_then(refuse))).await;
+    let properties = [("enable.idempotence", "false")];
+    let producer = producer(&fixture.broker.servers(), &properties).await;
+    let code = |outcome: Result<(), ClientError>| outcome.map_err(|error| error.code());
+
+    for value in ["first", "second"] {
+        send(&producer, value).await.await.expect_err("rejected");
+    }
+    let flushed = producer.flush().await.expect("delivered");
+    assert_eq!(code(flushed), Err(Some(ErrorCode::InvalidRecord)));
+    assert_eq!(producer.flush().await, Ok(()));
+
+    drop(send(&producer, "third").await);
+    let closed = producer.close(Duration::from_secs(60)).await;
+    assert_eq!(code(closed), Err(Some(ErrorCode::TopicAuthorizationFailed)));
+}
+
+#[tokio::test]
+async fn concurrent_flushes_all_return_the_failure() {
+    let fixture = broker(&[1], Box::new(|_, _| refuse(ErrorCode::InvalidRecord))).await;
+    let producer = producer(&fixture.broker.servers(), &[]).await;
+    drop(send(&producer, "x").await);
+
+    let (one, other) = tokio::join!(producer.flush(), producer.flush());
+    assert!(one.is_err() && one == other, "{one:?} {other:?}");
 }

@@ -67,7 +67,7 @@ async fn records_without_a_key_stay_in_the_rack_if_it_has_a_leader() {
             }
             // Once every partition has a queue, the partitioner chooses by queue length.
             drop(producer.send(record(Some(0))).await.expect("accepted"));
-            producer.flush().await;
+            producer.flush().await.expect("delivered");
         }
 
         assert_eq!(Vec::from_iter(chosen), expected, "{is_aware} {rack}");

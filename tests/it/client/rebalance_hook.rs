@@ -293,7 +293,7 @@ async fn hand_over_in_a_transaction(protocol: (&'static str, &'static str)) {
                 value: record.value.as_deref(),
                 ..Default::default()
             };
-            first_hook.producer.send(copy).await.expect("accepted");
+            drop(first_hook.producer.send(copy).await.expect("accepted"));
             first_hook.offsets.insert(
                 TopicPartition::new("in", record.partition),
                 (record.offset + 1).into(),

@@ -1,7 +1,8 @@
 //! Tests of a client that many tasks, or several runtimes, share.
 
 use ottla_client_core::cluster::{AutoCreate, Topics};
-use ottla_client_core::{ClientConfig, ClientError, ClientKind, Cluster, Producer, ProducerRecord};
+use ottla_client_core::{ClientConfig, ClientKind, Cluster, Producer, ProducerRecord};
+use ottla_service::loggers::capture_warnings;
 use ottla_wire::protocol::messages::MetadataRequest;
 use test_support::broker::Broker;
 use tokio::task::JoinSet;
@@ -126,7 +127,7 @@ async fn another_caller_sends_the_request_if_the_first_is_cancelled() {
 }
 
 #[tokio::test]
-async fn a_producer_works_until_its_last_clone_is_dropped() {
+async fn a_producer_finishes_sending_after_its_last_clone_is_dropped() {
     let broker = Broker::start();
     let config = config(&broker.address.to_string(), &[("linger.ms", "60000")]);
     let first = Producer::connect(&config).await.expect("connects");
@@ -134,12 +135,35 @@ async fn a_producer_works_until_its_last_clone_is_dropped() {
 
     let delivery = first.send(record("t")).await.expect("accepted");
     drop(first);
-    second.flush().await;
+    second.flush().await.expect("delivered");
     assert_eq!(delivery.await.expect("delivered").offset, Some(0));
 
     let delivery = second.send(record("t")).await.expect("accepted");
     drop(second);
-    assert_eq!(delivery.await, Err(ClientError::Closed("producer")));
+    assert_eq!(delivery.await.expect("delivered").offset, Some(1));
+}
+
+#[test]
+fn a_dropped_producer_logs_the_records_that_it_loses() {
+    let broker = Broker::start();
+    let config = config(&broker.address.to_string(), &[("linger.ms", "60000")]);
+    let mut lose_records = || {
+        // This runtime runs the sender on this thread, and ends before the sender's next turn.
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let runtime = builder.enable_all().build().expect("a runtime");
+        runtime.block_on(async {
+            let producer = Producer::connect(&config).await.expect("connects");
+            for _ in 0..3 {
+                drop(producer.send(record("t")).await.expect("accepted"));
+            }
+        });
+    };
+
+    // Another thread could disable a log statement that is first reached during the capture.
+    lose_records();
+    let warnings = capture_warnings(&mut lose_records);
+    let is_loss = |warning: &String| warning.contains("dropped") && warning.contains("records=3");
+    assert!(warnings.iter().any(is_loss), "{warnings:?}");
 }
 
 #[test]

@@ -317,7 +317,7 @@ async fn the_classic_protocol_adds_partitions_and_offsets_and_keeps_the_epoch() 
     for _ in 0..2 {
         producer.begin_transaction().expect("begins");
         send(&producer, 0).await.expect("accepted");
-        producer.flush().await;
+        producer.flush().await.expect("delivered");
         producer
             .send_offsets_to_transaction(&offsets(), &ConsumerGroupMetadata::new("g"))
             .await
@@ -397,7 +397,7 @@ async fn transaction_version_2_leaves_the_adding_to_brokers_and_changes_the_epoc
     for _ in 0..2 {
         producer.begin_transaction().expect("begins");
         send(&producer, 0).await.expect("accepted");
-        producer.flush().await;
+        producer.flush().await.expect("delivered");
         producer
             .send_offsets_to_transaction(&offsets(), &group)
             .await
@@ -533,10 +533,8 @@ async fn a_fenced_producer_says_so_at_every_call() {
             &producer.begin_transaction().expect_err("fenced")
         ));
         assert!(is_fenced(&send(&producer, 0).await.expect_err("fenced")));
-        assert!(
-            producer.close(Duration::from_secs(60)).await,
-            "closing needs nothing more"
-        );
+        let closed = producer.close(Duration::from_secs(60)).await;
+        assert_eq!(closed, Ok(()), "closing needs nothing more");
     }
 }
 
@@ -551,7 +549,7 @@ async fn a_refused_record_makes_the_commit_fail_and_the_abort_possible() {
         let producer = initialized_producer(&broker).await;
         producer.begin_transaction().expect("begins");
         send(&producer, 0).await.expect("accepted");
-        producer.flush().await;
+        producer.flush().await.expect_err("rejected");
 
         let error = producer
             .commit_transaction()
@@ -661,7 +659,9 @@ async fn after_a_fatal_error_only_close_works() {
         assert!(is_fatal(
             &producer.abort_transaction().await.expect_err("fatal")
         ));
-        assert!(producer.close(Duration::from_secs(60)).await);
+        let closed = producer.close(Duration::from_secs(60)).await;
+        let is_record_failed = key == ApiKey::Produce;
+        assert_eq!(closed.is_err(), is_record_failed, "{closed:?}");
     }
 }
 
@@ -707,6 +707,7 @@ async fn records_that_were_not_sent_fail_with_the_abort() {
     let delivery = producer.send(record).await.expect("accepted");
     producer.abort_transaction().await.expect("aborted");
     assert_eq!(delivery.wait().await, Err(TransactionError::Aborted.into()));
+    assert_eq!(producer.flush().await, Ok(()), "the abort has settled it");
     assert_eq!(
         requested_apis(&broker),
         [ApiKey::InitProducerId, ApiKey::EndTxn]
@@ -719,7 +720,10 @@ async fn close_aborts_the_open_transaction() {
     let producer = initialized_producer(&broker).await;
     producer.begin_transaction().expect("begins");
     send(&producer, 0).await.expect("accepted");
-    assert!(producer.close(Duration::from_secs(60)).await);
+    producer
+        .close(Duration::from_secs(60))
+        .await
+        .expect("closed");
     let ends: Vec<bool> = broker
         .requests::<EndTxnRequest>()
         .iter()

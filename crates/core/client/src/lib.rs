@@ -85,6 +85,7 @@ pub use group::classic::{
 pub use group::heartbeat::{
     HeartbeatOutcome, HeartbeatProtocol, Heartbeats, MemberAction, classify_heartbeat_error,
 };
+pub use producer::discard::discard_on_drop;
 pub use producer::partitioner::{KeyHash, KeyPartitioner};
 pub use reachability::{Reachability, UnreachableListeners};
 pub use service_replicas::service_replicas;

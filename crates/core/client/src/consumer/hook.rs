@@ -103,7 +103,8 @@ pub enum ConsumerEvent {
 ///                 }
 ///                 let value = record.value.as_deref();
 ///                 let copy = ProducerRecord { topic: "copy", value, ..Default::default() };
-///                 copier.producer.send(copy).await?;
+///                 // The commit fails if the record does.
+///                 drop(copier.producer.send(copy).await?);
 ///                 let partition = TopicPartition::new(&*record.topic, record.partition);
 ///                 let mut next = OffsetAndMetadata::from(record.offset + 1);
 ///                 next.leader_epoch = record.leader_epoch;

@@ -10,6 +10,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
+use super::failures::Failures;
 use super::sequences::ProducerSequence;
 use crate::error::{ApiError, ClientError};
 use crate::retry::RetryTimer;
@@ -40,11 +41,12 @@ pub type FailureListener = dyn Fn(u64, ClientError) + Send + Sync;
 /// must be fast and must not block.
 pub type DeliveryListener = dyn Fn(&mut dyn Iterator<Item = u64>) + Send + Sync;
 
-/// The listeners for tagged records.
+/// The receivers of a batch's result, other than its deliveries and callbacks.
 #[derive(Clone, Default)]
 pub(super) struct Listeners {
     pub(super) failure: Option<Arc<FailureListener>>,
     pub(super) delivery: Option<Arc<DeliveryListener>>,
+    pub(super) failures: Arc<Failures>,
 }
 
 #[derive(Debug)]
@@ -143,8 +145,10 @@ impl BatchResult {
 }
 
 /// A handle to a record's delivery result, which can be awaited. Dropping it does not cancel the
-/// send.
+/// send, and leaves a failure to [`Producer::flush`](super::Producer::flush) or
+/// [`Producer::close`](super::Producer::close).
 #[derive(Debug)]
+#[must_use = "the record can still fail; await this, or drop it and check `flush` or `close`"]
 pub struct Delivery {
     pub(super) result: Arc<BatchResult>,
     pub(super) index: u32,
@@ -373,6 +377,19 @@ impl Batch {
     /// Sets the result and passes it to the callbacks and listeners. A batch that is dropped
     /// without this fails as if the producer had been closed.
     pub(super) fn complete(mut self, outcome: Outcome) {
+        self.report(outcome);
+    }
+
+    fn report(&mut self, outcome: Outcome) {
+        if let Outcome::Failed { record_errors, .. } = &outcome {
+            // The other records only failed because of the one that the broker names.
+            let invalid = record_errors.first().map_or(0, |(index, _)| *index);
+            let invalid = u32::try_from(invalid).unwrap_or(0);
+            if let Err(error) = self.result.record_result(&outcome, invalid, 0) {
+                self.listeners.failures.record(error, self.record_count);
+            }
+        }
+
         let callbacks = std::mem::take(&mut self.callbacks);
         report_result(&self.result, &self.listeners, callbacks, outcome);
     }
@@ -381,8 +398,7 @@ impl Batch {
 impl Drop for Batch {
     fn drop(&mut self) {
         if !self.callbacks.is_empty() || !self.result.is_complete() {
-            let callbacks = std::mem::take(&mut self.callbacks);
-            report_result(&self.result, &self.listeners, callbacks, closed_outcome());
+            self.report(closed_outcome());
         }
     }
 }

@@ -23,6 +23,8 @@
 mod accumulator;
 mod batch;
 mod coordination;
+pub(crate) mod discard;
+mod failures;
 pub(crate) mod partitioner;
 mod result_order;
 mod sender;
@@ -31,7 +33,7 @@ mod transactions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -86,6 +88,17 @@ struct Shared {
     /// The number of `send` calls that are blocked on `buffer.memory`.
     waiting: AtomicUsize,
     last_error: Mutex<Option<ClientError>>,
+    /// See [`discard::discard_on_drop`].
+    discards_on_drop: AtomicBool,
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        if !*self.discards_on_drop.get_mut() {
+            let failures = &self.accumulator.get_mut().listeners.failures;
+            failures.log_lost_records();
+        }
+    }
 }
 
 impl Shared {
@@ -139,9 +152,11 @@ impl Shared {
 }
 
 /// A producer. Clones share its buffer, its connections and its transaction. Closing one closes
-/// all, and dropping the last one fails the records that are not delivered yet.
+/// all.
 ///
 /// It sends from a task on the runtime that created it. When that runtime ends, all calls fail.
+/// After the last clone is dropped, that task sends the remaining records, and logs a warning if
+/// any fail. A transactional producer stops at once instead, because nothing could commit them.
 #[derive(Clone)]
 pub struct Producer {
     shared: Arc<Shared>,
@@ -200,6 +215,7 @@ impl Producer {
             batching,
             waiting: AtomicUsize::new(0),
             last_error: Mutex::default(),
+            discards_on_drop: AtomicBool::new(false),
         });
 
         // A transactional producer gets its id in `init_transactions`.
@@ -253,7 +269,7 @@ impl Producer {
 
     /// Like [`Producer::send`], with a completion callback. Callbacks run on the sender task, so
     /// they must be fast and must not block. They run in record order per partition, unless the
-    /// producer is dropped or its close times out. If this call fails, the callback is dropped.
+    /// producer stops early. If this call fails, the callback is dropped.
     pub async fn send_with(
         &self,
         record: ProducerRecord<'_>,
@@ -570,35 +586,60 @@ impl Producer {
             .await
     }
 
-    /// Aborts the transaction; records that were not sent yet fail.
+    /// Aborts the transaction; records that were not sent yet fail. After this, [`Producer::flush`]
+    /// and [`Producer::close`] no longer return the failures of its records.
     pub async fn abort_transaction(&self) -> Result<(), ClientError> {
         let announced = self.announced_version();
         let completion = self.with_transactions(|transactions| transactions.abort(announced))?;
         self.wait_for_completion("abortTransaction", completion)
-            .await
+            .await?;
+
+        // A batch of the transaction that is still being reported keeps the old value.
+        self.shared.accumulator().listeners.failures = Arc::default();
+        Ok(())
     }
 
     /// Sends everything that was accepted before this call, and waits for the results.
-    pub async fn flush(&self) {
-        let results = {
+    ///
+    /// Returns the first failure of a record since a `flush` of any clone last returned one, even
+    /// if its [`Delivery`] or callback has reported it too. The producer remains usable.
+    pub async fn flush(&self) -> Result<(), ClientError> {
+        let (results, failures) = {
             let mut accumulator = self.shared.accumulator();
             accumulator.flushes += 1;
-            accumulator.incomplete()
+            let failures = Arc::clone(&accumulator.listeners.failures);
+            (accumulator.incomplete(), failures)
         };
+        let watched = failures.watch();
 
         let flushing = FlushGuard(&self.shared);
         self.shared.wake.notify_one();
         wait_for_results(results).await;
         drop(flushing);
+
+        failures.take(&watched)
     }
 
     /// Closes the producer: accepts no more records, sends the accepted ones and aborts an open
-    /// transaction. Records that are not delivered within `limit` fail. Returns true if everything
-    /// was finished in time.
-    pub async fn close(&self, limit: Duration) -> bool {
-        self.shared.accumulator().closed = true;
+    /// transaction. Records that are not delivered within `limit` fail.
+    ///
+    /// Returns the first failure as [`Producer::flush`] does, or [`ClientError::TimedOut`] if
+    /// records or the transaction were unfinished at the limit.
+    pub async fn close(&self, limit: Duration) -> Result<(), ClientError> {
+        let (failures, is_transactional) = {
+            let mut accumulator = self.shared.accumulator();
+            accumulator.closed = true;
+            let failures = Arc::clone(&accumulator.listeners.failures);
+            (failures, accumulator.transactions.is_some())
+        };
+        let watched = failures.watch();
         self.shared.wake.notify_one();
 
+        let timed_out = || ClientError::TimedOut {
+            call: "close",
+            timeout: limit,
+            last: self.shared.last_error().map(Box::new),
+        };
         let task = self.task.lock().take();
         let mut closing = CloseGuard {
             producer: self,
@@ -606,7 +647,8 @@ impl Producer {
         };
         let Some(task) = &mut closing.task else {
             // Another call has closed the producer, or is closing it.
-            return timeout(limit, self.flush()).await.is_ok();
+            let flushed = timeout(limit, self.flush()).await;
+            return flushed.unwrap_or_else(|_| Err(timed_out()));
         };
 
         let in_time = timeout(limit, &mut *task).await.is_ok();
@@ -618,16 +660,33 @@ impl Producer {
 
         closing.task = None;
         self.cluster.close();
-        in_time
+
+        match failures.take(&watched) {
+            Err(ClientError::Closed(_)) if !in_time => Err(timed_out()),
+            Ok(()) if !in_time && is_transactional => Err(timed_out()),
+            outcome => outcome,
+        }
     }
 }
 
 impl Drop for Producer {
     fn drop(&mut self) {
         let is_last = self.clones.take().and_then(Arc::into_inner).is_some();
-        if is_last && let Some(task) = self.task.lock().take() {
+        let Some(task) = self.task.lock().take_if(|_| is_last) else {
+            return;
+        };
+
+        let is_transactional = {
+            let mut accumulator = self.shared.accumulator();
+            accumulator.closed = true;
+            accumulator.listeners.failures.producer_dropped();
+            accumulator.transactions.is_some()
+        };
+        if is_transactional || self.shared.discards_on_drop.load(Ordering::Relaxed) {
             task.abort();
             self.shared.fail_unfinished();
+        } else {
+            self.shared.wake.notify_one();
         }
     }
 }
@@ -698,8 +757,8 @@ fn sender_config(config: &ClientConfig, auto_create: AutoCreate) -> SenderConfig
     }
 }
 
-/// Returns the sender task to the producer if `close` is cancelled. Otherwise the task would
-/// outlive the producer and keep delivering abandoned records.
+/// Returns the sender task to the producer if `close` is cancelled, so that a later close or the
+/// drop can end it.
 struct CloseGuard<'a> {
     producer: &'a Producer,
     task: Option<JoinHandle<()>>,
