@@ -68,7 +68,8 @@ async fn main() -> anyhow::Result<()> {
         }
 
         drop(consumer);
-        producer.close(Duration::from_secs(5)).await;
+        // This aborts the transaction. Its failure was reported above.
+        drop(producer.close(Duration::from_secs(5)).await);
     }
 }
 
@@ -98,14 +99,14 @@ async fn copy(consumer: &Consumer, producer: &Producer, to: &str) -> anyhow::Res
             let value = (2 * number).to_string();
             let key = record.key.as_deref();
 
-            producer
-                .send(ProducerRecord {
-                    topic: to,
-                    key,
-                    value: Some(value.as_bytes()),
-                    ..Default::default()
-                })
-                .await?;
+            let doubled = ProducerRecord {
+                topic: to,
+                key,
+                value: Some(value.as_bytes()),
+                ..Default::default()
+            };
+            // The commit fails if the record does.
+            drop(producer.send(doubled).await?);
 
             offsets.insert(
                 TopicPartition::new(&*record.topic, record.partition),

@@ -244,17 +244,15 @@ fn produce_transactions(broker: &Broker, transactions: &[&[&str]]) {
             for values in transactions {
                 producer.begin_transaction().expect("begun");
                 for value in *values {
-                    producer
-                        .send(ProducerRecord {
-                            topic: "t",
-                            value: Some(value.as_bytes()),
-                            ..Default::default()
-                        })
-                        .await
-                        .expect("sent");
+                    let record = ProducerRecord {
+                        topic: "t",
+                        value: Some(value.as_bytes()),
+                        ..Default::default()
+                    };
+                    drop(producer.send(record).await.expect("sent"));
                 }
 
-                producer.flush().await;
+                producer.flush().await.expect("delivered");
                 let ended = if values[0] == "aborted" {
                     producer.abort_transaction().await
                 } else {
@@ -584,9 +582,9 @@ fn a_recreated_topic_causes_no_duplicates_in_other_topics() {
                         value: Some("x".as_bytes()),
                         ..Default::default()
                     };
-                    producer.send(record).await.expect("sent");
+                    drop(producer.send(record).await.expect("sent"));
                 }
-                producer.flush().await;
+                producer.flush().await.expect("delivered");
             });
     };
     make("t");
@@ -781,15 +779,13 @@ fn a_stalled_flow_shows_in_metrics_and_the_hint_fixes_it() {
                 .await
                 .expect("connected");
 
-            producer
-                .send(ProducerRecord {
-                    topic: "t",
-                    value: Some(large.as_bytes()),
-                    ..Default::default()
-                })
-                .await
-                .expect("sent");
-            producer.flush().await;
+            let record = ProducerRecord {
+                topic: "t",
+                value: Some(large.as_bytes()),
+                ..Default::default()
+            };
+            drop(producer.send(record).await.expect("sent"));
+            producer.flush().await.expect("delivered");
         });
 
     mirror.wait_for_metric(

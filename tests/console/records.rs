@@ -93,10 +93,10 @@ fn resumed_scans_neither_skip_nor_repeat_records() {
                     value: Some(value.as_bytes()),
                     headers: &[],
                 };
-                producer.send(record).await.expect("sent");
+                drop(producer.send(record).await.expect("sent"));
             }
 
-            producer.flush().await;
+            producer.flush().await.expect("delivered");
         }
     });
 

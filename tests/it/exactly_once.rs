@@ -117,14 +117,13 @@ async fn copy(
             let value = (2 * number).to_string();
             let key = record.key.as_deref();
 
-            producer
-                .send(ProducerRecord {
-                    topic: "out",
-                    key,
-                    value: Some(value.as_bytes()),
-                    ..Default::default()
-                })
-                .await?;
+            let output = ProducerRecord {
+                topic: "out",
+                key,
+                value: Some(value.as_bytes()),
+                ..Default::default()
+            };
+            drop(producer.send(output).await?);
 
             offsets.insert(
                 TopicPartition::new(&*record.topic, record.partition),
@@ -133,7 +132,8 @@ async fn copy(
             life.step().await;
         }
 
-        producer.flush().await;
+        // The commit reports a failed record, as an error of the transaction.
+        drop(producer.flush().await);
         life.step().await;
         producer
             .send_offsets_to_transaction(&offsets, &consumer.group_metadata().expect("a group"))
@@ -182,9 +182,12 @@ pub(crate) async fn write_input(servers: &str, numbers: RangeInclusive<i64>) {
             value: Some(text.as_bytes()),
             ..Default::default()
         };
-        producer.send(record).await.expect("accepted");
+        drop(producer.send(record).await.expect("accepted"));
     }
-    assert!(producer.close(Duration::from_secs(60)).await);
+    producer
+        .close(Duration::from_secs(60))
+        .await
+        .expect("closed");
 }
 
 /// Returns the committed values in the topic `out`, sorted.

@@ -89,7 +89,12 @@ async fn the_directory_of_3fbdede_opens_whole() {
         .await;
         assert_has_quota(&admin).await;
 
-        assert!(client.payments().await.close(TIMEOUT).await);
+        client
+            .payments()
+            .await
+            .close(TIMEOUT)
+            .await
+            .expect("closed");
         assert_eq!(broker.terminate(), Some(0));
     }
 }

@@ -131,7 +131,7 @@ async fn assert_transactional_producer_continues(client: &Client) {
         .await
         .expect("delivered");
     payments.abort_transaction().await.expect("aborted");
-    assert!(payments.close(TIMEOUT).await);
+    payments.close(TIMEOUT).await.expect("closed");
 
     assert_eq!(
         client.lines("transactions").await,

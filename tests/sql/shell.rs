@@ -680,7 +680,7 @@ fn a_query_skips_aborted_records_and_reports_an_open_transaction() {
                 ..Default::default()
             };
             for _ in 1..count {
-                producer.send(record()).await.unwrap();
+                drop(producer.send(record()).await.unwrap());
             }
             producer.send(record()).await.unwrap().wait().await.unwrap();
         });

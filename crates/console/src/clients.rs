@@ -11,7 +11,7 @@ use ottla_client_core::cluster::AutoCreate;
 use ottla_client_core::conn::AuthenticationError;
 use ottla_client_core::{
     Admin, ChangeGuard, ClientConfig, ClientConfigBuilder, ClientError, ClientKind, Cluster,
-    Consumer, Producer, Profile,
+    Consumer, Producer, Profile, discard_on_drop,
 };
 use ottla_serdes_core::{Registry, RegistryConfig, SerdesError, URL, USER_INFO};
 use ottla_service::cluster_users::{LOGIN_CACHE_TTL, mechanisms, with_user_credentials};
@@ -312,12 +312,9 @@ impl Clients {
         ];
         own.extend(transactional_id.map(|id| ("transactional.id", id)));
         let config = self.config(ClientKind::Producer, &own)?;
-        Ok(Producer::start(
-            &config,
-            Cluster::connect(&config, CLIENT_ID).await?,
-            AutoCreate::Never,
-            SystemClock::shared(),
-        )?)
+        let cluster = Cluster::connect(&config, CLIENT_ID).await?;
+        let producer = Producer::start(&config, cluster, AutoCreate::Never, SystemClock::shared())?;
+        Ok(discard_on_drop(producer))
     }
 
     pub(crate) fn require_writable(&self) -> Result<()> {

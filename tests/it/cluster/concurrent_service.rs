@@ -134,7 +134,7 @@ async fn every_record_is_processed_through_crashes_and_rebalances() {
                 value: Some(text.as_bytes()),
                 ..Default::default()
             };
-            producer.send(record).await.expect("accepted");
+            drop(producer.send(record).await.expect("accepted"));
         }
 
         // The fault comes while the round's records are being processed.

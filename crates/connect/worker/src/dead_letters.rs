@@ -16,7 +16,7 @@ use ottla_client_core::cluster::AutoCreate;
 use ottla_client_core::producer::Delivery;
 use ottla_client_core::{
     Admin, ClientError, ClientKind, ConsumerRecord, ErrorCode, Producer, ProducerRecord,
-    service_replicas,
+    discard_on_drop, service_replicas,
 };
 use ottla_connect_api::{
     ConnectError, Discrepancy, ErrorKind, Origin, RecordHeader, Result, TopicPartition,
@@ -145,6 +145,7 @@ impl DeadLetters {
             topic: topic.to_owned(),
             producer: Producer::connect(&client)
                 .await
+                .map(discard_on_drop)
                 .map_err(|error| client_failure("cannot connect to the brokers", &error))?,
             task: id.clone(),
             has_context_headers: config

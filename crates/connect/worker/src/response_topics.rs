@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use ottla_client_core::admin::NewTopic;
-use ottla_client_core::{ClientError, ClientKind, Producer, ProducerRecord};
+use ottla_client_core::{ClientError, ClientKind, Producer, ProducerRecord, discard_on_drop};
 use ottla_connect_api::{Config, Discrepancy, Origin, RecordHeader, Result, SinkResponse};
 use ottla_connect_core::config::ConnectorConfig;
 use ottla_connect_core::storage::client_failure;
@@ -77,6 +77,7 @@ impl ResponseTopics {
             .config_with(ClientKind::Producer, &properties)?;
         let producer = Producer::connect(&client)
             .await
+            .map(discard_on_drop)
             .map_err(|error| client_failure("cannot connect to the brokers", &error))?;
         Ok(ResponseTopics { producer, topics })
     }

@@ -166,8 +166,9 @@ pub(super) async fn run(
     run.reporter.counts.progress.end_run();
     source.task.stop().await;
 
-    // This aborts an open transaction, so that readers need not wait for its timeout.
-    source.writer.producer.close(ABORT_TIMEOUT).await;
+    // This aborts an open transaction, so that readers need not wait for its timeout. The
+    // writer has already handled each failed record.
+    drop(source.writer.producer.close(ABORT_TIMEOUT).await);
 
     if history.is_renewal {
         // The next run starts at the committed offsets. A replaced task can get the same error, so
@@ -655,9 +656,8 @@ impl Source<'_> {
 
         for record in self.store.records(&self.unstored) {
             // No need to await the ack: the commit fails if this record was not written.
-            producer
-                .send(partitioned_record(topic, partitions, &record))
-                .await?;
+            let record = partitioned_record(topic, partitions, &record);
+            drop(producer.send(record).await?);
         }
 
         producer.commit_transaction().await?;

@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use ottla_client_core::{
-    ClientConfig, ClientError, ClientKind, ErrorCode, Producer, ProducerRecord,
+    ClientConfig, ClientError, ClientKind, ErrorCode, Producer, ProducerRecord, discard_on_drop,
 };
 use ottla_connect_api::{ConnectError, ErrorKind, Offsets, Record, Result};
 use ottla_connect_core::config::ConnectorConfig;
@@ -67,6 +67,7 @@ impl<'a> Writer<'a> {
             run,
             producer: Producer::connect(&client)
                 .await
+                .map(discard_on_drop)
                 .map_err(|error| client_failure("cannot connect to the brokers", &error))?,
             errors: ErrorHandler::new(&config.values, run.reporter.clone()),
             stall_timeout: client.millis("request.timeout.ms").max(MIN_STALL_TIMEOUT),
@@ -88,9 +89,9 @@ impl<'a> Writer<'a> {
             || error.is_unsupported_version();
         // If reconnecting fails, the next attempt hits the same error and returns here.
         if has_ended && let Ok(new) = Producer::connect(&self.client).await {
-            std::mem::replace(&mut self.producer, new)
-                .close(Duration::ZERO)
-                .await;
+            let old = std::mem::replace(&mut self.producer, discard_on_drop(new));
+            // Its failure is `error`, which the caller handles.
+            drop(old.close(Duration::ZERO).await);
         }
     }
 

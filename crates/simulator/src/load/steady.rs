@@ -238,7 +238,7 @@ pub(super) async fn fill_archive(task: &ClientTask, batches: usize) -> Result<()
             deliveries.push(producer.send(record).await?);
         }
 
-        producer.flush().await;
+        producer.flush().await?;
         for delivery in deliveries {
             delivery.await?;
         }

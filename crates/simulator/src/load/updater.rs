@@ -61,7 +61,8 @@ impl Updater<'_> {
             let admin = Admin::new(producer.cluster().clone());
             admin.delete_groups(&offset_groups(id)).await;
         }
-        producer.close(Duration::from_secs(2)).await;
+        // Every record has its result, and faults may keep the close from ending in time.
+        drop(producer.close(Duration::from_secs(2)).await);
         Ok(())
     }
 

@@ -342,7 +342,7 @@ impl CompatibilityTest {
             };
             producer.send(record).await?.wait().await?;
         }
-        producer.close(READ_TIMEOUT).await;
+        producer.close(READ_TIMEOUT).await?;
         Ok(())
     }
 

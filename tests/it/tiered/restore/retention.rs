@@ -260,10 +260,8 @@ fn a_backup_that_is_old_for_a_topic_suspends_its_retention_until_the_printed_com
             timestamp: Some(in_half_an_hour),
             ..Default::default()
         };
-        clients
-            .runtime
-            .block_on(producer.send(record))
-            .expect("sent");
+        let sent = clients.runtime.block_on(producer.send(record));
+        drop(sent.expect("sent"));
     }
     clients
         .runtime

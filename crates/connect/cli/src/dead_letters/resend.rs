@@ -511,7 +511,8 @@ async fn write(
             value: record.value.as_deref(),
             headers: &headers,
         };
-        producer.send(resent).await?;
+        // The commit fails if the record does.
+        drop(producer.send(resent).await?);
         target.count += 1;
     }
 

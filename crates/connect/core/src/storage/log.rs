@@ -12,6 +12,7 @@ use ottla_client_core::cluster::AutoCreate;
 use ottla_client_core::producer::partition_for_key;
 use ottla_client_core::{
     Admin, ClientConfig, ClientError, ClientKind, Cluster, Consumer, ConsumerError, ConsumerRecord,
+    discard_on_drop,
 };
 use ottla_client_core::{ErrorCode, Producer, ProducerRecord, TopicPartition};
 use ottla_connect_api::{ConnectError, ErrorKind, Properties, Result};
@@ -259,6 +260,7 @@ pub(super) async fn start_producer(config: &ClientConfig) -> Result<Producer, Cl
         AutoCreate::Never,
         SystemClock::shared(),
     )
+    .map(discard_on_drop)
 }
 
 /// Builds a record with an explicit partition. A user's `partitioner.*` could otherwise scatter the

@@ -7,7 +7,9 @@
 use std::time::Duration;
 
 use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
-use ottla_client_core::{Admin, ClientError, ClientKind, Producer, ProducerRecord};
+use ottla_client_core::{
+    Admin, ClientError, ClientKind, Producer, ProducerRecord, discard_on_drop,
+};
 use ottla_connect_api::{Context, RecordHeader, Result, TopicPartition};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use tokio::sync::mpsc;
@@ -71,6 +73,7 @@ impl OffsetSyncWriter {
         )?;
         let producer = Producer::connect(&config)
             .await
+            .map(discard_on_drop)
             .map_err(|error| flow.failure(side, "connect", &error))?;
 
         let partitions = partitions
@@ -176,7 +179,8 @@ impl OffsetSyncWriter {
 
     pub(super) async fn close(&mut self) {
         self.flush().await;
-        self.producer.close(CLOSE_TIMEOUT).await;
+        // Each record's callback reports its failure.
+        drop(self.producer.close(CLOSE_TIMEOUT).await);
     }
 }
 

@@ -9,7 +9,7 @@ use ottla_client_core::admin::{ConfigResource, NewTopic};
 use ottla_client_core::cluster::AutoCreate;
 use ottla_client_core::{
     Admin, ClientConfig, ClientError, ClientKind, Cluster, CompactedTopic, ErrorCode, Producer,
-    ProducerRecord, ReadError, ReadPosition, properties,
+    ProducerRecord, ReadError, ReadPosition, discard_on_drop, properties,
 };
 use ottla_connect_api::{Config, ConfigProblem, ConnectError, Result};
 
@@ -190,6 +190,7 @@ impl Store {
         );
         let producer = Producer::connect(&client_config(settings, ClientKind::Producer, "query")?)
             .await
+            .map(discard_on_drop)
             .map_err(unavailable_error)?;
         Ok(Store::Topic {
             name: name.to_owned(),

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use ottla_client_core::cluster::AutoCreate;
 use ottla_client_core::pool::Use;
-use ottla_client_core::{ClientConfig, ClientError, ErrorCode, Producer};
+use ottla_client_core::{ClientConfig, ClientError, ErrorCode, Producer, discard_on_drop};
 use ottla_wire::common::escape;
 use ottla_wire::protocol::batch::{BATCH_OVERHEAD, record_size};
 use parking_lot::{Mutex, MutexGuard};
@@ -151,6 +151,7 @@ impl Writer {
         );
         let producer = Producer::start(&config, cluster, AutoCreate::Never, Arc::clone(&app.clock));
         let producer = producer.map_err(|error| client_error("cannot start a producer", &error))?;
+        let producer = discard_on_drop(producer);
         let failures = Arc::<Mutex<Failures>>::default();
         let listener_failures = Arc::clone(&failures);
         producer.set_failure_listener(Arc::new(move |tag, error| {
@@ -544,7 +545,8 @@ impl Writer {
                     .await
                     .map_err(|error| ("cannot commit".to_owned(), error)),
                 _ => {
-                    self.producer.flush().await;
+                    // The listener has the failures, which are handled below.
+                    drop(self.producer.flush().await);
                     Ok(())
                 }
             };
@@ -622,7 +624,8 @@ impl Writer {
         if self.is_in_transaction {
             drop(tokio::time::timeout(CLOSE_TIMEOUT, self.producer.abort_transaction()).await);
         }
-        self.producer.close(Duration::ZERO).await;
+        // The listener has the failures.
+        drop(self.producer.close(Duration::ZERO).await);
         self.app.status().stalls.forget_outputs(self.thread);
         // Only a broker's rejection proves that a record was not written.
         self.mark_failed_unsent(|error| matches!(error, ClientError::Api(_)));

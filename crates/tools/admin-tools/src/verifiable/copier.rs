@@ -385,7 +385,8 @@ impl<'a> Copier<'a> {
                 value: record.value.as_deref(),
                 ..Default::default()
             };
-            self.producer.send(copy).await?;
+            // The commit fails if the record does.
+            drop(self.producer.send(copy).await?);
             offsets.insert(
                 partition_of(record),
                 OffsetAndMetadata::from(record.offset + 1),

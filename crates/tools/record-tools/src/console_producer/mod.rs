@@ -200,8 +200,10 @@ async fn produce(
 
     // Flush after an error too, so that the records before an invalid line are delivered.
     if let Ok(None) | Err(_) = ending {
+        // The failure listener has counted each record that a flush or a close reports.
+        let flush = async { drop(producer.flush().await) };
         tokio::select! {
-            () = presentation.wait_for_flush(session, producer.flush()) => {}
+            () = presentation.wait_for_flush(session, flush) => {}
             exit = signals.next() => ending = Ok(Some(exit)),
         }
     }

@@ -138,7 +138,7 @@ async fn run_benchmark(session: &mut Session, request: &LatencyArgs) -> anyhow::
         .commit_sync()
         .await
         .map_err(connect::unwrap_client_error)?;
-    producer.close(CLOSE_TIMEOUT).await;
+    producer.close(CLOSE_TIMEOUT).await?;
     consumer
         .close(CLOSE_TIMEOUT)
         .await

@@ -131,7 +131,8 @@ async fn run_benchmark(
                 &mut offered,
             )
             .await;
-            producer.flush().await;
+            // The failure listener counts each record that a flush or a close reports.
+            drop(producer.flush().await);
             outcome
         };
 
@@ -163,7 +164,7 @@ async fn run_benchmark(
     let is_interrupted = matches!(ended, Ok(Some(_)));
     if is_interrupted {
         let finishing = async {
-            producer.flush().await;
+            drop(producer.flush().await);
             // Commit the open transaction, because its records are already counted as sent.
             match request.transaction {
                 Some(_) => producer.commit_transaction().await,
@@ -189,13 +190,12 @@ async fn run_benchmark(
     let now = Instant::now();
 
     // After an interrupt, in-flight records count as not delivered.
-    producer
-        .close(if is_interrupted {
-            Duration::ZERO
-        } else {
-            CLOSE_TIMEOUT
-        })
-        .await;
+    let close_timeout = if is_interrupted {
+        Duration::ZERO
+    } else {
+        CLOSE_TIMEOUT
+    };
+    drop(producer.close(close_timeout).await);
 
     drop(producer);
     progress.finish_and_clear();

@@ -96,7 +96,8 @@ impl Writer {
             .or_else(|| Some(self.failures().first()?.1.clone()));
 
         if first_error.is_none_or(|error| caused_by_rejection(&error)) {
-            self.producer.flush().await;
+            // The listener has the failures, which are sorted below.
+            drop(self.producer.flush().await);
         } else {
             return Err(self.explain(attempt).await);
         }
