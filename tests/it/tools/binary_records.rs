@@ -72,6 +72,30 @@ async fn fluentds_msgpack_has_the_values_that_ruby_reads() {
 }
 
 #[tokio::test]
+async fn refunds_of_glue_and_apicurio_are_refunds() {
+    // These records are from `tests/golden/serializers`.
+    let refund = |frame: &[u8]| binary(&[frame, b"\x0a\x03o-1\x10\xfa\x01"].concat());
+    let glue = b"\x03\0\x5b\x1c\x7a\x0e\x3f\x2d\x4c\x8e\x9a\x6b\x1d\x2e\x3f\x40\x51\x62\x05";
+    let headers = json!([{"key": "apicurio.protobuf.type", "value": "Refund"}]);
+    let lines = [
+        json!({"value": refund(glue)}),
+        json!({"value": refund(b""), "headers": headers}),
+        json!({"value": refund(b"\0\0\0\0\x07\x08\x0a\x06Refund")}),
+        json!({"value": refund(b"\x08\x0a\x06Refund"), "headers": headers}),
+    ];
+    let broker = broker_with(&lines.map(|line| format!("{line}\n")).concat()).await;
+    let flag = "--value-schema|../serializers/shop.proto";
+
+    let selected = format!("consume|t|{flag}|--select|.refundedCents");
+    assert_eq!(rows(&broker, &selected).await, [250; 4]);
+    let query = format!("sql|--output|json|{flag}|SELECT SUM(refundedCents) AS \"sum\" FROM t");
+    assert_eq!(rows(&broker, &query).await, [json!({"sum": 1000})]);
+
+    let by_number = rows(&broker, "consume|t|--value-deserializer|protobuf").await;
+    assert_eq!(by_number, vec![json!({"1": "o-1", "2": 250}); 4]);
+}
+
+#[tokio::test]
 async fn only_a_terminal_gets_guesses_and_a_hint() {
     let broker = broker_with(&golden("fluentd.jsonl")).await;
 

@@ -10,7 +10,9 @@ use ottla_cli::exit::Usage;
 use ottla_client_core::consumer::ConsumerRecord;
 use ottla_java::text::exact_text;
 use ottla_schema::{CodecOptions, Schema, SchemaType};
-use ottla_serdes_core::{Decoder, Framed, Notices, Part, References, Registry, SerdesError};
+use ottla_serdes_core::{
+    Decoder, Envelope, Framed, Notices, Part, References, Registry, SerdesError,
+};
 use parking_lot::Mutex;
 
 use crate::console_consumer::decoding::{ErrorPolicy, RecordDecoder};
@@ -299,7 +301,9 @@ pub fn json_converter(
         for (at, bytes) in [&mut input.key, &mut input.value].into_iter().enumerate() {
             bytes.take_if(|bytes| {
                 let framed = Framed::read(PARTS[at], &record.headers, bytes);
-                skips_id[at] && framed.is_some_and(|framed| framed.has_plausible_id())
+                skips_id[at]
+                    && framed.is_some_and(|framed| framed.has_plausible_id())
+                    && Envelope::recognize(PARTS[at], &record.headers, bytes, true).is_none()
             });
         }
 

@@ -10,16 +10,18 @@ use ottla_schema::avro::binary::strip_length_prefix;
 use ottla_schema::avro::types::{Types, strip_namespace};
 use ottla_schema::avro::{ExtraFields, Resolver, types_of};
 use ottla_schema::{CodecOptions, Schema, SchemaType};
+use ottla_wire::protocol::batch::RecordHeader;
 
 use super::Decoded;
 use super::envelope::Envelope;
-use super::reader::{ProtobufMessages, Reader};
+use super::messages::ProtobufMessages;
+use super::reader::Reader;
 use crate::avro;
 use crate::error::{Result, SerdesError, invalid_record};
 use crate::notices::Notices;
 use crate::registry::Registry;
 use crate::schema::expect_type;
-use crate::wire::{Framed, SchemaId};
+use crate::wire::{Framed, Part, SchemaId};
 use crate::writers::WriterSchemaCache;
 
 pub(super) struct FileReader {
@@ -58,6 +60,31 @@ impl FileReader {
         })
     }
 
+    /// Decodes a record that is marked as another registry's. This comes first, because such a
+    /// frame can also be valid Avro, or have an id like Confluent's. Returns `None` for others.
+    pub(super) fn decode_recognized(
+        &self,
+        part: Part,
+        headers: &[RecordHeader],
+        framed: Option<Framed<'_>>,
+        bytes: &[u8],
+        notices: &Notices,
+        out: &mut Vec<u8>,
+    ) -> Option<Result<Decoded>> {
+        let is_protobuf = self.reader.schema_type == SchemaType::Protobuf;
+        let envelope = Envelope::recognize(part, headers, bytes, is_protobuf)?;
+        let decoded = self.decode_envelope(envelope, notices, out);
+
+        // The mark may be a coincidence or a leftover header. But Protobuf data that is read
+        // without its frame would be shown as the first message.
+        let has_confluents_frame = || {
+            framed.is_some_and(|framed| {
+                framed.has_plausible_id() && self.reader.messages.stated_name(&framed).is_some()
+            })
+        };
+        (decoded.is_ok() || (is_protobuf && !has_confluents_frame())).then_some(decoded)
+    }
+
     pub(super) fn decode(
         &self,
         topic: &str,
@@ -66,17 +93,12 @@ impl FileReader {
         notices: &Notices,
         out: &mut Vec<u8>,
     ) -> Result<Decoded> {
-        // A frame can also be valid Avro, if a byte of its id happens to be the length of the rest.
-        if Envelope::has_glue_uuid(bytes)
-            && let Some(decoded) = self.decode_envelope(bytes, notices, out)
-        {
-            return Ok(decoded);
-        }
-
         let read_unframed = |out: &mut Vec<u8>| {
-            self.reader
-                .read(None, &[], bytes, out)
-                .or_else(|error| self.decode_envelope(bytes, notices, out).ok_or(error))
+            self.reader.read(None, &[], bytes, out).or_else(|error| {
+                Envelope::split(bytes)
+                    .and_then(|envelope| self.decode_envelope(envelope, notices, out).ok())
+                    .ok_or(error)
+            })
         };
         let Some(framed) = framed else {
             return read_unframed(out);
@@ -102,19 +124,18 @@ impl FileReader {
     /// Decodes a record in the frame of another registry, with the file as its writer schema.
     fn decode_envelope(
         &self,
-        bytes: &[u8],
+        envelope: Envelope<'_>,
         notices: &Notices,
         out: &mut Vec<u8>,
-    ) -> Option<Decoded> {
-        let (envelope, rest) = Envelope::split(bytes)?;
-        let decoded = envelope.decode(&self.reader, self.has_chosen_message, rest, out)?;
+    ) -> Result<Decoded> {
+        let decoded = envelope.decode(&self.reader, self.has_chosen_message, out)?;
         self.envelope_notice.call_once(|| {
             notices.hint(&format!(
                 "records have {}, whose schema is not compared with the schema file",
                 envelope.name()
             ))
         });
-        Some(decoded)
+        Ok(decoded)
     }
 
     pub(super) fn is_cache_miss(&self, topic: &str, id: SchemaId) -> bool {
@@ -191,11 +212,11 @@ impl FileReader {
         let id = framed.id;
         match self.writers.get(topic, id) {
             Some(Ok(writer)) => self
-                .decode_with_writer(writer, framed, notices, out)
+                .decode_with_writer(writer, framed, out)
                 .map_err(|error| error.about(format_args!("schema {id}"))),
             None if self.registry.is_some() => Ok(Decoded::Miss),
             unknown => {
-                let decoded = self.decode_with_file_schema(framed, notices, out)?;
+                let decoded = self.decode_with_file_schema(framed, out)?;
                 if self.reader.schema_type != SchemaType::Json {
                     self.unchecked_notice.call_once(|| match unknown {
                         Some(Err(error)) => notices.warn(&format!(
@@ -213,25 +234,19 @@ impl FileReader {
     }
 
     /// Reads a record with the file as its writer schema.
-    fn decode_with_file_schema(
-        &self,
-        framed: &Framed<'_>,
-        notices: &Notices,
-        out: &mut Vec<u8>,
-    ) -> Result<Decoded> {
+    fn decode_with_file_schema(&self, framed: &Framed<'_>, out: &mut Vec<u8>) -> Result<Decoded> {
         if self.has_chosen_message {
-            return self.reader.messages.read(framed, notices, |_, data| {
+            return self.reader.messages.read(framed, true, |_, data| {
                 self.reader.read(Some(framed.id), &[], data, out)
             });
         }
-        self.reader.framed(framed, notices, out)
+        self.reader.framed(framed, out)
     }
 
     fn decode_with_writer(
         &self,
         writer: &WriterSchema,
         framed: &Framed<'_>,
-        notices: &Notices,
         out: &mut Vec<u8>,
     ) -> Result<Decoded> {
         let id = Some(framed.id);
@@ -242,7 +257,7 @@ impl FileReader {
                     .read(id, &[], &resolve_to_vec(resolver, framed.data())?, out)
             }
             WriterSchema::Protobuf(written, paths_in_file) => {
-                written.read(framed, notices, |path, data| {
+                written.read(framed, self.has_chosen_message, |path, data| {
                     let name = written.names.get(path).ok_or_else(|| {
                         invalid_record("the schema has no message at the record's indexes")
                     })?;
@@ -260,7 +275,7 @@ impl FileReader {
                     self.reader.read(id, path_in_file, data, out)
                 })
             }
-            WriterSchema::Alike => self.decode_with_file_schema(framed, notices, out),
+            WriterSchema::Alike => self.decode_with_file_schema(framed, out),
         }
     }
 }

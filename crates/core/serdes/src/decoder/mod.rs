@@ -5,6 +5,7 @@
 
 mod envelope;
 mod file;
+mod messages;
 mod reader;
 #[cfg(test)]
 mod tests;
@@ -108,14 +109,14 @@ impl Decoder {
             (SchemaSource::Registry(_, writers), Some(framed)) => {
                 match writers.get(topic, framed.id) {
                     Some(reader) => reader?
-                        .framed(&framed, &self.notices, out)
+                        .framed(&framed, out)
                         .map_err(|error| error.about(format_args!("schema {}", framed.id))),
                     None => Ok(Decoded::Miss),
                 }
             }
-            (SchemaSource::Local(file), framed) => {
-                file.decode(topic, framed, bytes, &self.notices, out)
-            }
+            (SchemaSource::Local(file), framed) => file
+                .decode_recognized(self.part, headers, framed, bytes, &self.notices, out)
+                .unwrap_or_else(|| file.decode(topic, framed, bytes, &self.notices, out)),
         }
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ottla_schema::{SchemaType, Strictness};
 use proptest::prelude::*;
+use serde_json::Value;
 
 use super::*;
 use crate::client::RegistryClient;
@@ -224,8 +225,108 @@ fn valid_message_indexes_win_and_missing_ones_mean_the_first_message() {
         r#"{"a":2,"s":"hj"}"#
     );
     assert_eq!(decode_to_string(&decoder, b""), r#"{"a":0,"s":""}"#);
-    assert!(matches!(&warnings(&decoder)[..], [notice] if notice.contains("read as the first")));
+    assert_eq!(warnings(&decoder), [""; 0]);
     assert!(decode_to_string(&decoder, &[2, 2, 8, 5]).contains("no message at"));
+}
+
+#[test]
+fn a_record_whose_message_is_unknown_is_an_error() {
+    const TWO: &str = "proto message A { int32 a = 1; } message Tx { int32 b = 1; }";
+    const PARTS: &str = "proto message A { int32 a = 1; B b = 2; } message B {}";
+    const LINES: &str = "proto message A { message L {} } message B { message L {} }";
+
+    for (file, after_id, expected) in [
+        (TWO, &b"\x08\x05"[..], "does not say which"),
+        (PARTS, b"\x08\x05", r#"{"a":5"#),
+        (TWO, b"\x04\x0a\x02Tx\x08\x05", r#"{"b":5}"#),
+        (
+            PARTS,
+            b"\x0a\x0a\x08Shipment\x08",
+            "Shipment, which the schema lacks",
+        ),
+        (LINES, b"\x03\x0a\x01L", "several messages L"),
+    ] {
+        let decoded = decode_to_string(&local_decoder(file), after_id);
+        assert!(decoded.contains(expected), "{decoded}");
+
+        // A registry's schema gives the same result.
+        let reader = Reader::new(&*schema(file), &CodecOptions::default()).unwrap();
+        let bytes = [ID, after_id].concat();
+        let mut out = Vec::new();
+        let result = reader.framed(&Framed::read(Part::Value, &[], &bytes).unwrap(), &mut out);
+        assert_eq!(result.is_ok(), expected.starts_with('{'), "{result:?}");
+    }
+}
+
+#[test]
+fn the_records_of_glue_and_apicurio_have_the_data_that_was_written() {
+    const GOLDEN: &str = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../../tests/golden/serializers"
+    );
+    let golden = |name: &str| std::fs::read_to_string(format!("{GOLDEN}/{name}")).unwrap();
+    let bytes_of = |hex: &Value| -> Vec<u8> {
+        let digits = hex.as_str().unwrap();
+        let byte = |at: usize| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
+        (0..digits.len()).step_by(2).map(byte).collect()
+    };
+
+    let lines = ["glue.jsonl", "apicurio2.jsonl", "apicurio3.jsonl"]
+        .map(golden)
+        .concat();
+    assert_eq!(lines.lines().count(), 48);
+    for line in lines.lines() {
+        let case: Value = serde_json::from_str(line).unwrap();
+        let file = case["schema"].as_str().unwrap();
+        let schema_type = match file {
+            "shop.proto" => SchemaType::Protobuf,
+            "order.avsc" => SchemaType::Avro,
+            _ => SchemaType::Json,
+        };
+        let schema =
+            ottla_schema::parse(schema_type, &golden(file), &[], Strictness::Stored).unwrap();
+        let part = if case["isKey"] == true {
+            Part::Key
+        } else {
+            Part::Value
+        };
+        let decoder = Decoder::local(&*schema, part, CodecOptions::default()).unwrap();
+
+        let bytes = bytes_of(&case["bytes"]);
+        let headers = case["headers"].as_object().unwrap().iter();
+        let headers = Vec::from_iter(headers.map(|(key, value)| RecordHeader {
+            key: key.clone().into(),
+            value: Some(bytes_of(value).into()),
+        }));
+        let mut out = Vec::new();
+        decoder.decode("t", &headers, &bytes, &mut out).expect(line);
+
+        // Empty maps are shown too.
+        let mut decoded: serde_json::Map<String, Value> = serde_json::from_slice(&out).expect(line);
+        decoded.retain(|_, value| !value.is_object());
+        assert_eq!(Value::from(decoded), case["data"], "{line}");
+
+        if schema_type == SchemaType::Protobuf {
+            let fields = Envelope::protobuf_fields(&bytes).unwrap_or(bytes);
+            assert_eq!(fields, b"\x0a\x03o-1\x10\xfa\x01", "{line}");
+        }
+    }
+}
+
+#[test]
+fn a_leftover_header_of_apicurio_yields_to_confluents_frame() {
+    let decoder = local_decoder("proto message A { int32 a = 1; } message B { int32 b = 1; }");
+    let headers = [RecordHeader {
+        key: "apicurio.protobuf.type".into(),
+        value: Some("Gone".into()),
+    }];
+
+    let mut out = Vec::new();
+    assert!(decoder.decode("t", &headers, &[8, 5], &mut out).is_err());
+    decoder
+        .decode("t", &headers, &[ID, &[2, 2, 8, 5]].concat(), &mut out)
+        .unwrap();
+    assert_eq!(out, br#"{"b":5}"#);
 }
 
 #[test]

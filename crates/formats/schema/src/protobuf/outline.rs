@@ -3,6 +3,7 @@
 use super::ProtobufSchema;
 use super::codec::{Types, reachable_types};
 use super::names::Scope;
+use super::tree::{Type, camel_case};
 use crate::model::{Schema, SchemaError};
 
 fn message_name_at(schema: &ProtobufSchema, path: &[i32]) -> Option<String> {
@@ -39,6 +40,33 @@ pub fn all_messages(schema: &dyn Schema) -> Vec<(Vec<i32>, String)> {
             names.push((path.clone(), name));
             parents.push(path);
         }
+    }
+    names
+}
+
+/// Returns the full names of the messages that `protoc` adds for maps and groups.
+pub fn implicit_message_names(schema: &dyn Schema) -> Vec<String> {
+    let Some(file) = schema.downcast().map(ProtobufSchema::record_file) else {
+        return Vec::new();
+    };
+
+    let mut names = Vec::new();
+    let top_level = file.messages.iter();
+    let mut pending = Vec::from_iter(top_level.map(|own| (file.qualify(&own.name), own)));
+    while let Some((parent, message)) = pending.pop() {
+        for field in &message.fields {
+            if matches!(field.kind, Type::Map(..)) {
+                let stem = camel_case(&format!("_{}", field.name));
+                names.push(format!("{parent}.{stem}Entry"));
+            }
+        }
+
+        let in_oneofs = message.oneofs.iter().flat_map(|oneof| &oneof.groups);
+        let groups = message.groups.iter().chain(in_oneofs);
+        names.extend(groups.map(|group| format!("{parent}.{}", group.name)));
+
+        let nested = message.messages.iter();
+        pending.extend(nested.map(|own| (format!("{parent}.{}", own.name), own)));
     }
     names
 }

@@ -318,11 +318,7 @@ impl TopicSchemas {
         let index = self.add(frame)?;
         out.clear();
 
-        let decoded = self.writers[index]
-            .written
-            .schema
-            .reader
-            .framed(frame, &self.notices, out);
+        let decoded = self.writers[index].written.schema.reader.framed(frame, out);
         let decoded = decoded
             .map_err(|error| RecordError::bad_record(format!("schema {}: {error}", frame.id)))?;
         if let Decoded::Json {

@@ -66,7 +66,7 @@ pub fn decoding_hint(value: &[u8]) -> Option<String> {
             "--value-deserializer protobuf shows its fields by number, and --value-schema FILE \
              by name",
         ),
-        (None, Some((envelope, _))) => (envelope.name(), "--value-schema FILE shows it as JSON"),
+        (None, Some(envelope)) => (envelope.name(), "--value-schema FILE shows it as JSON"),
         (None, None) => return None,
     };
     Some(format!("a value looks like {format}; {advice}"))

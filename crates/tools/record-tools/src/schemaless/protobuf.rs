@@ -6,13 +6,19 @@ use std::collections::BTreeMap;
 use ottla_java::text::{as_text, hex_text};
 use ottla_schema::limits;
 use ottla_schema::protobuf::codec::WireValue;
-use ottla_serdes_core::{Framed, Part};
+use ottla_serdes_core::{Envelope, Framed, Part};
 use serde_json::Value;
+
+use super::MAX_BYTES;
 
 const MAX_DEPTH: usize = 16;
 
-/// Decodes a message, after its schema id if it has one.
+/// Decodes a message, after the frame of Confluent, AWS Glue or Apicurio if it has one.
 pub(super) fn to_json(bytes: &[u8]) -> Option<Value> {
+    if let Some(fields) = Envelope::protobuf_fields(bytes) {
+        return (fields.len() <= MAX_BYTES).then(|| decode(&fields, 0))?;
+    }
+
     let payload = Framed::read(Part::Value, &[], bytes)
         .and_then(|framed| Some(framed.message(&mut [0; limits::DEPTH]).ok()?.1));
     decode(payload.unwrap_or(bytes), 0)
