@@ -114,6 +114,11 @@ async fn a_tool_gets_its_token_from_either_source() {
             "Bearer t2 pool-2",
         ),
         (command, "Bearer printed pool-3"),
+        (
+            cloud.inherited()
+                + "sasl.oauthbearer.assertion.file=absent\nbearer.auth.client.secret=s3cret",
+            "Bearer t3 pool-1",
+        ),
     ] {
         run_ok(cloud.list(&properties)).await;
 

@@ -23,6 +23,7 @@ pub mod http;
 pub mod jaas;
 mod java_class;
 mod java_properties;
+pub mod librdkafka;
 pub mod network;
 pub mod oauth;
 pub mod os_random;

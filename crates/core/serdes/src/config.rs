@@ -30,8 +30,6 @@ const BASIC_SOURCE: &str = "basic.auth.credentials.source";
 const BEARER_SOURCE: &str = "bearer.auth.credentials.source";
 const TOKEN: &str = "bearer.auth.token";
 const IDENTITY_POOL: &str = "bearer.auth.identity.pool.id";
-/// The prefix of the Kafka client's properties that [`oauth::INHERITED`] reads.
-const SASL: &str = "sasl.";
 /// The extra properties that Confluent Cloud needs with a bearer token, and their HTTP headers.
 const TOKEN_HEADERS: [(&str, &str); 2] = [
     ("bearer.auth.logical.cluster", "target-sr-cluster"),
@@ -85,7 +83,7 @@ pub fn registry_properties(
     mut properties: BTreeMap<String, String>,
 ) -> Result<BTreeMap<String, String>> {
     let inherits = Properties(&properties).has_bearer_source(oauth::INHERITED);
-    let is_needed = |key: &str| is_registry_property(key) || (inherits && key.starts_with(SASL));
+    let is_needed = |key: &str| is_registry_property(key) || (inherits && oauth::is_inherited(key));
     properties.retain(|key, _| is_needed(key) || key.starts_with("config.providers"));
 
     let commands = take_commands(&mut properties).map_err(|error| SerdesError::Config(error.0))?;
@@ -239,7 +237,7 @@ impl Properties<'_> {
         let is_of_oauth = |key: &str| oauth::PROPERTIES.iter().any(|(name, _)| *name == key);
         let is_known = |key: &str| {
             key == URL
-                || key.starts_with(SASL)
+                || oauth::is_inherited(key)
                 || (uses_oauth(self.0) && is_of_oauth(unprefixed_name(key)))
                 || KNOWN_PROPERTIES.contains(&unprefixed_name(key))
                 || unprefixed_name(key).starts_with("ssl.")
@@ -304,12 +302,17 @@ impl Properties<'_> {
         let mut inherited: Vec<(&str, &str)> = self
             .0
             .iter()
-            .filter(|(key, _)| key.starts_with(SASL))
+            .filter(|(key, _)| oauth::is_inherited(key))
             .map(|(key, value)| (key.as_str(), value.as_str()))
             .collect();
         if inherited.is_empty() {
             let problem = "there are no sasl.* properties to inherit here; use OAUTHBEARER";
             return Err(self.error(BEARER_SOURCE, problem));
+        }
+
+        // As in Confluent's client, the registry's own secret replaces an inherited assertion.
+        if self.text(oauth::SECRET).is_some() {
+            inherited.retain(|(key, _)| !oauth::is_of_assertion(key));
         }
 
         inherited.extend(own);

@@ -7,6 +7,7 @@
 
 use hyper::header::HeaderValue;
 use ottla_security::jaas::LoginModule;
+use ottla_security::librdkafka::GRANT_TYPE;
 use ottla_security::sasl::OAuthLogin;
 use ottla_security::secret::Secret;
 use ottla_security::settings::{SettingError, Settings};
@@ -20,6 +21,7 @@ pub(crate) const OWN: &str = "OAUTHBEARER";
 pub(crate) const INHERITED: &str = "SASL_OAUTHBEARER_INHERIT";
 
 pub(crate) const ISSUER: &str = "bearer.auth.issuer.endpoint.url";
+pub(crate) const SECRET: &str = "bearer.auth.client.secret";
 
 /// The registry client's properties, and those of the Kafka client that they override.
 pub(crate) const PROPERTIES: [(&str, &str); 4] = [
@@ -28,12 +30,20 @@ pub(crate) const PROPERTIES: [(&str, &str); 4] = [
         "bearer.auth.client.id",
         "sasl.oauthbearer.client.credentials.client.id",
     ),
-    (
-        "bearer.auth.client.secret",
-        "sasl.oauthbearer.client.credentials.client.secret",
-    ),
+    (SECRET, "sasl.oauthbearer.client.credentials.client.secret"),
     ("bearer.auth.scope", "sasl.oauthbearer.scope"),
 ];
+
+/// Returns whether [`INHERITED`] reads this property of the Kafka client.
+pub(crate) fn is_inherited(key: &str) -> bool {
+    key.starts_with("sasl.") || key.starts_with("https.ca.")
+}
+
+/// Returns whether a property of the Kafka client describes an assertion, or selects its grant.
+pub(crate) fn is_of_assertion(key: &str) -> bool {
+    key.starts_with("sasl.oauthbearer.assertion.")
+        || [GRANT_TYPE, "sasl.oauthbearer.jwt.retriever.class"].contains(&key)
+}
 
 #[derive(Debug)]
 pub(crate) struct Tokens {

@@ -58,12 +58,19 @@ fn error_prefixer(name: &str) -> impl Fn(String) -> String {
     move |problem| format!("{}: {problem}", key(name))
 }
 
+enum PrivateKey {
+    File(PathBuf),
+    Pem(Secret),
+}
+
 pub(super) struct Signer {
     algorithm: String,
-    key_file: PathBuf,
+    private_key: PrivateKey,
     passphrase: Option<Secret>,
     template_file: Option<PathBuf>,
     claims: Object,
+    /// Whether `claims` override those of the template, as in librdkafka. In Kafka, they yield.
+    overrides_template: bool,
     exp_seconds: u32,
     nbf_seconds: u32,
     includes_jti: bool,
@@ -74,30 +81,34 @@ impl Signer {
         let text = |name: &str| settings.text(&key(name));
         let claim =
             |name: &str| Some((name.strip_prefix("claim.")?.to_owned(), text(name)?.into()));
-        let no_key = || {
-            SettingError(format!(
-                "an assertion needs {} or {}",
-                key("private.key.file"),
-                key("file")
-            ))
+        let private_key = match (text("private.key.file"), text("private.key.pem")) {
+            (Some(path), _) => PrivateKey::File(path.into()),
+            (None, Some(pem)) => PrivateKey::Pem(Secret::new(pem)),
+            (None, None) => {
+                return Err(SettingError(format!(
+                    "an assertion needs {} or {}",
+                    key("private.key.file"),
+                    key("file")
+                )));
+            }
         };
 
         Ok(Signer {
             algorithm: text("algorithm").unwrap_or("RS256").to_uppercase(),
-            key_file: text("private.key.file").ok_or_else(no_key)?.into(),
+            private_key,
             passphrase: text("private.key.passphrase").map(Secret::new),
             template_file: text("template.file").map(PathBuf::from),
             claims: ["claim.aud", "claim.iss", "claim.sub"]
                 .into_iter()
                 .filter_map(claim)
                 .collect(),
+            overrides_template: text("jwt.template.file") == text("template.file"),
             exp_seconds: settings.number(&key("claim.exp.seconds"), 300)?,
             nbf_seconds: settings.number(&key("claim.nbf.seconds"), 60)?,
             includes_jti: settings.boolean(&key("claim.jti.include"), false)?,
         })
     }
 
-    /// Builds and signs an assertion. Claims of the template override the configured ones.
     fn sign(&self, now_seconds: i64) -> Result<Secret, String> {
         let template = self
             .template_file
@@ -110,7 +121,11 @@ impl Signer {
         header["alg"] = json!(self.algorithm);
         header["typ"] = json!("JWT");
 
-        let mut claims: Value = self.claims.clone().into_iter().chain(payload).collect();
+        let mut layers = [self.claims.clone(), payload];
+        if self.overrides_template {
+            layers.reverse();
+        }
+        let mut claims: Value = layers.into_iter().flatten().collect();
         claims["iat"] = json!(now_seconds);
         claims["exp"] = json!(now_seconds + i64::from(self.exp_seconds));
         claims["nbf"] = json!(now_seconds - i64::from(self.nbf_seconds));
@@ -118,9 +133,14 @@ impl Signer {
             claims["jti"] = json!(os_random::nonce()?);
         }
 
-        SigningKey::read(&self.key_file, self.passphrase.as_ref(), &self.algorithm)
-            .map_err(error_prefixer("private.key.file"))?
-            .sign(&header, &claims)
+        let passphrase = self.passphrase.as_ref();
+        let signing_key = match &self.private_key {
+            PrivateKey::File(path) => SigningKey::read(path, passphrase, &self.algorithm)
+                .map_err(error_prefixer("private.key.file")),
+            PrivateKey::Pem(pem) => SigningKey::parse(pem.expose(), passphrase, &self.algorithm)
+                .map_err(|problem| format!("{} {problem}", key("private.key.pem"))),
+        };
+        signing_key?.sign(&header, &claims)
     }
 }
 
@@ -163,8 +183,16 @@ impl SigningKey {
         passphrase: Option<&Secret>,
         algorithm: &str,
     ) -> Result<SigningKey, String> {
-        let text = text_file::read_text(path)?;
+        SigningKey::parse(&text_file::read_text(path)?, passphrase, algorithm)
+            .map_err(|problem| format!("{} {problem}", path.display()))
+    }
 
+    /// Parses a key in PEM. The error is a phrase to append to the name of its source.
+    fn parse(
+        text: &str,
+        passphrase: Option<&Secret>,
+        algorithm: &str,
+    ) -> Result<SigningKey, String> {
         // Kafka also accepts bare base64 without the PEM header and footer.
         let label = if passphrase.is_some() {
             "ENCRYPTED PRIVATE KEY"
@@ -172,7 +200,7 @@ impl SigningKey {
             "PRIVATE KEY"
         };
         let pem = if text.contains("--BEGIN") {
-            text
+            text.to_owned()
         } else {
             format!("-----BEGIN {label}-----{text}-----END {label}-----")
         };
@@ -180,13 +208,9 @@ impl SigningKey {
             .and_then(|store| store.first_key(passphrase.map_or("", Secret::expose)));
 
         let der = der.map_err(|error| match error {
-            StoreError::KeyPassword => format!(
-                "{} {error}: check {}",
-                path.display(),
-                key("private.key.passphrase")
-            ),
-            StoreError::Damaged => format!("{} is not a private key in PEM", path.display()),
-            _ => format!("{} {error}", path.display()),
+            StoreError::KeyPassword => format!("{error}: check {}", key("private.key.passphrase")),
+            StoreError::Damaged => "is not a private key in PEM".to_owned(),
+            _ => error.to_string(),
         })?;
 
         let parsed = match algorithm {
@@ -207,12 +231,7 @@ impl SigningKey {
         const KEY_REQUIREMENTS: &str = "RS256 needs an RSA key of 2048 to 4096 bits, and ES256 a \
                                         P-256 key in PKCS#8 with its public half";
 
-        parsed.ok_or_else(|| {
-            format!(
-                "{} cannot sign with {algorithm}: {KEY_REQUIREMENTS}",
-                path.display()
-            )
-        })
+        parsed.ok_or_else(|| format!("cannot sign with {algorithm}: {KEY_REQUIREMENTS}"))
     }
 
     pub(super) fn sign(&self, header: &Value, claims: &Value) -> Result<Secret, String> {

@@ -13,9 +13,9 @@ use serde_json::Value;
 
 use crate::http::{self, Endpoint, RetryPolicy};
 use crate::jaas::{self, LoginModule};
-use crate::java_properties;
 use crate::settings::{SettingError, Settings};
 use crate::tls::ClientTls;
+use crate::{java_properties, librdkafka};
 
 const DEFAULT_TIMEOUT_MS: u64 = 10_000;
 
@@ -33,7 +33,7 @@ pub(super) fn endpoint(
             "expected https://HOST[:PORT]/PATH, http://HOST[:PORT]/PATH or file:/PATH",
         )
     })?;
-    let tls = http::is_secure(&url).then(|| ClientTls::new(&tls_settings(module)?).map(Arc::new));
+    let tls = http::is_secure(&url).then(|| client_tls(settings, module).map(Arc::new));
     let millis = |key: &str, default| settings.number(key, default).map(Duration::from_millis);
 
     // In Java, zero means no timeout.
@@ -49,9 +49,7 @@ pub(super) fn endpoint(
 
     Ok(Endpoint {
         url,
-        tls: tls
-            .transpose()
-            .map_err(|problem| settings.error(jaas::PROPERTY, problem))?,
+        tls: tls.transpose()?,
         tls_advice: "ssl.* options for this URL go into sasl.jaas.config",
         accept: Some("application/json, */*"),
         retry_policy: RetryPolicy {
@@ -74,6 +72,17 @@ fn parse_url(text: &str) -> Option<Uri> {
         http::parse_url(&format!("http://{text}"))
             .filter(|url| matches!(url.host(), Some("localhost" | "127.0.0.1" | "[::1]")))
     })
+}
+
+/// Uses librdkafka's `https.*` properties, unless the JAAS text has `ssl.*` options.
+fn client_tls(settings: &Settings, module: &LoginModule) -> Result<ClientTls, SettingError> {
+    match librdkafka::issuer_tls_settings(settings) {
+        Some(tls) if module.below("ssl.").next().is_none() => ClientTls::new(&tls)
+            .map_err(|error| SettingError(error.0.replace("ssl.ca.", "https.ca."))),
+        _ => tls_settings(module)
+            .and_then(|tls| ClientTls::new(&tls))
+            .map_err(|problem| settings.error(jaas::PROPERTY, problem)),
+    }
 }
 
 /// Returns the JAAS `ssl.*` options, falling back to Java's HTTPS system properties.

@@ -1,8 +1,8 @@
 //! Gets a token from an issuer, using a client secret (RFC 6749) or an assertion (RFC 7523).
 //! Sources: `ClientCredentialsJwtRetriever`, `JwtBearerJwtRetriever`, `JwtResponseParser`.
 //!
-//! Differs: the client does not validate the token, which need not be a JWT. librdkafka's property
-//! names for the client id and secret are also accepted.
+//! Differs: the client does not validate the token, which need not be a JWT. librdkafka's
+//! properties are also accepted.
 
 use std::path::PathBuf;
 
@@ -15,6 +15,7 @@ use super::{TOKEN_URL, issuer};
 use crate::http::{Endpoint, Form};
 use crate::jaas::LoginModule;
 use crate::java_class::{JWT_BEARER_RETRIEVER, JWT_RETRIEVER};
+use crate::librdkafka::{self, JWT_BEARER_GRANT};
 use crate::percent::form_encode;
 use crate::secret::Secret;
 use crate::settings::{SettingError, Settings};
@@ -55,13 +56,15 @@ impl Retriever {
         };
         let mut encode: fn(&str) -> String = form_encode;
 
+        let secret = settings.text(CLIENT_SECRET).or(module.text("clientSecret"));
+        let secret = secret.or(settings.text("sasl.oauthbearer.client.secret"));
+        // Kafka prefers an assertion to a secret. librdkafka has none for this grant.
+        let prefers_secret = secret.is_some() && librdkafka::configures_oauth(settings);
+
         let assertion = if JWT_RETRIEVER.read(settings)? == Some(JWT_BEARER_RETRIEVER) {
-            form.fields = vec![(
-                "grant_type",
-                encode("urn:ietf:params:oauth:grant-type:jwt-bearer"),
-            )];
+            form.fields = vec![("grant_type", encode(JWT_BEARER_GRANT))];
             Some(("assertion", Assertion::new(settings)?))
-        } else if Assertion::is_configured(settings) {
+        } else if Assertion::is_configured(settings) && !prefers_secret {
             form.fields
                 .push(("client_assertion_type", encode(JWT_BEARER_ASSERTION)));
             form.fields
@@ -73,10 +76,7 @@ impl Retriever {
                 encode = str::to_owned;
             }
 
-            let secret = settings.text(CLIENT_SECRET).or(module.text("clientSecret"));
-            let credentials =
-                client_id.zip(secret.or(settings.text("sasl.oauthbearer.client.secret")));
-            let (id, secret) = credentials.ok_or_else(|| {
+            let (id, secret) = client_id.zip(secret).ok_or_else(|| {
                 settings.error(
                     TOKEN_URL,
                     format!("also set {CLIENT_ID} and {CLIENT_SECRET}"),

@@ -14,13 +14,11 @@ use super::unsecured::UnsecuredLogin;
 use crate::command::{SecretCommand, TOKEN_COMMAND};
 use crate::jaas::{self, LoginModule};
 use crate::java_class::{JWT_RETRIEVER, JWT_VALIDATOR, LOGIN_HANDLER, UNSECURED_LOGIN};
+use crate::librdkafka::{self, Step};
 use crate::renewal::{FetchFuture, Lease, RenewingCache};
 use crate::secret::Secret;
 use crate::settings::{SettingError, Settings};
 use crate::{java_properties, os_random, text_file};
-
-/// The librdkafka property that selects a token endpoint or a callback.
-const METHOD: &str = "sasl.oauthbearer.method";
 
 /// A program's own function that returns a token and its expiry.
 pub type TokenCallback = Arc<dyn Fn() -> FetchFuture<'static, (String, SystemTime)> + Send + Sync>;
@@ -40,6 +38,7 @@ impl TokenSource {
         settings: &Settings,
         module: &LoginModule,
     ) -> Result<TokenSource, SettingError> {
+        let settings = &librdkafka::with_kafka_names(settings)?;
         TokenSource::with_retriever(settings, module, &|| Retriever::new(settings, module))
     }
 
@@ -102,13 +101,7 @@ impl TokenSource {
             )?;
         }
 
-        if let Some(method) = settings
-            .text(METHOD)
-            .filter(|method| !method.eq_ignore_ascii_case("oidc"))
-        {
-            return Err(settings.error(METHOD, format!("{method} is not supported: use oidc")));
-        }
-
+        librdkafka::check(settings, Step::TokenRequest)?;
         let url = settings.text(TOKEN_URL);
         let url = url.ok_or_else(|| {
             SettingError(format!(

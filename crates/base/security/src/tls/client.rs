@@ -16,6 +16,7 @@ use super::protocols::Protocols;
 use super::server::CertificateInfo;
 use super::validation::TlsUsage;
 use super::verifier::ServerVerifier;
+use crate::librdkafka::{self, Step};
 use crate::settings::{SettingError, Settings};
 use crate::x509::certificate::{Certificate, Side};
 use crate::x509::trust::Trust;
@@ -82,7 +83,8 @@ impl LoadedConfig {
 impl ClientTls {
     /// Loads the keystore and truststore. Without a truststore, the system CAs are trusted.
     pub fn new(settings: &Settings) -> Result<ClientTls, SettingError> {
-        let mut warnings = Vec::new();
+        librdkafka::check(settings, Step::Tls)?;
+        let mut warnings = Vec::from_iter(librdkafka::verification_warning(settings));
         let protocols = Protocols::new(settings, Side::Client, &mut warnings)?;
         let material = TlsStores::read(settings)?;
         warnings.extend(material.keys.warning.clone());

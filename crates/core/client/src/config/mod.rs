@@ -28,6 +28,7 @@ use std::time::{Duration, SystemTime};
 
 pub use bootstrap::BootstrapServer;
 use ottla_security::command::{COMMAND_REUSE, COMMAND_TIMEOUT, PASSWORD_COMMAND, TOKEN_COMMAND};
+use ottla_security::librdkafka;
 use ottla_security::oauth::TokenCallback;
 use ottla_security::settings::Settings;
 use ottla_wire::common::properties::EXTRA_SECURITY_PROPERTIES;
@@ -201,13 +202,8 @@ const ALIASES: &[(&str, &str)] = &[
     ("sasl.mechanisms", "sasl.mechanism"),
 ];
 
-/// TLS and SASL properties of librdkafka and ottla that have no direct Kafka equivalent.
+/// The SASL properties that only ottla has.
 const EXTRA_SECURITY_KEYS: &[&str] = &[
-    "sasl.kerberos.keytab",
-    "sasl.kerberos.principal",
-    "sasl.oauthbearer.extensions",
-    "sasl.password",
-    "sasl.username",
     PASSWORD_COMMAND,
     TOKEN_COMMAND,
     COMMAND_TIMEOUT,
@@ -708,7 +704,8 @@ fn unknown_keys_warning<'a>(keys: impl Iterator<Item = &'a str>) -> Option<Strin
         definitions::DEFINITIONS
             .iter()
             .map(|definition| definition.name)
-            .chain(EXTRA_SECURITY_KEYS.iter().copied()),
+            .chain(EXTRA_SECURITY_KEYS.iter().copied())
+            .chain(librdkafka::property_names()),
     ) {
         Some(near) => format!("{key} (did you mean {near}?)"),
         None => key.to_owned(),
@@ -768,6 +765,7 @@ pub fn is_property_of(kind: ClientKind, key: &str) -> bool {
 fn is_known(key: &str) -> bool {
     definitions::find(key, definitions::ALL).is_some()
         || EXTRA_SECURITY_KEYS.contains(&key)
+        || librdkafka::property_names().any(|name| name == key)
         || EXTRA_SECURITY_PROPERTIES.iter().any(|(name, _)| *name == key)
         || key.starts_with("config.providers.")
         // Serializers and deserializers read these settings themselves.

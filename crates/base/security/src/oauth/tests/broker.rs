@@ -315,7 +315,7 @@ async fn a_broker_does_not_start_without_keys() {
 }
 
 #[tokio::test]
-async fn https_uses_the_truststore_from_jaas_options() {
+async fn https_uses_the_truststore_from_jaas_options_or_librdkafkas_property() {
     let [own, other] =
         [(); 2].map(|()| rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap());
     let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
@@ -347,6 +347,11 @@ async fn https_uses_the_truststore_from_jaas_options() {
 
     trusting(own.cert.pem()).await.unwrap();
     assert_eq!(issuer.requests(), ["GET - "]);
+
+    let pem = own.cert.pem();
+    broker(&issuer.url, &[("https.ca.pem", &pem)])
+        .await
+        .unwrap();
 }
 
 proptest! {

@@ -8,6 +8,7 @@ use super::issuer::Issuer;
 use super::{DATA, JWKS};
 use crate::jaas::OAUTH_MODULE;
 use crate::java_class::{JWT_BEARER_RETRIEVER, JWT_RETRIEVER, full_name};
+use crate::librdkafka::{GRANT_TYPE, JWT_BEARER_GRANT};
 use crate::oauth::TOKEN_URL;
 use crate::oauth::jwks::Jwks;
 use crate::oauth::jwt::{self, Jwt};
@@ -196,4 +197,54 @@ async fn an_assertion_is_signed_with_the_private_key() {
             .unwrap_err()
             .contains("passphrase")
     );
+}
+
+#[tokio::test]
+async fn librdkafkas_properties_make_its_request() {
+    const GRANT: &str = "grant_type=urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer&";
+    let template = file(r#"{"header":{},"payload":{"iss":"template","sub":"template"}}"#);
+    let key = std::fs::read_to_string(format!("{DATA}/p256.pem")).unwrap();
+    let with_grant = async |grant: &str| {
+        let properties = [
+            (GRANT_TYPE, grant),
+            ("sasl.oauthbearer.assertion.algorithm", "ES256"),
+            ("sasl.oauthbearer.assertion.private.key.pem", &key),
+            (
+                "sasl.oauthbearer.assertion.jwt.template.file",
+                template.path().to_str().unwrap(),
+            ),
+            ("sasl.oauthbearer.assertion.claim.iss", "property"),
+        ];
+        request(&properties).await
+    };
+
+    let sent = with_grant(JWT_BEARER_GRANT).await.unwrap();
+    assert!(sent.contains(GRANT), "{sent}");
+    let jwt = Jwt::parse(sent.rsplit('=').next().unwrap()).unwrap();
+    Jwks::parse(JWKS).unwrap().verify(&jwt).unwrap();
+    assert_eq!(
+        [&jwt.claims["iss"], &jwt.claims["sub"]],
+        ["property", "template"]
+    );
+
+    assert_eq!(with_grant("client_credentials").await, request(&[]).await);
+}
+
+#[test]
+fn librdkafkas_other_logins_are_rejected_by_name() {
+    for (name, value) in [
+        (GRANT_TYPE, "password"),
+        ("enable.sasl.oauthbearer.unsecure.jwt", "true"),
+        (
+            "sasl.oauthbearer.metadata.authentication.type",
+            "azure_imds",
+        ),
+        ("sasl.oauthbearer.method", "default"),
+    ] {
+        let error = client("http://127.0.0.1/", &[(name, value)]).err().unwrap();
+        assert!(
+            error.starts_with(&format!("{name}: {value} is not supported")),
+            "{error}"
+        );
+    }
 }

@@ -208,3 +208,15 @@ fn a_node_learns_its_own_principal() {
         "the client sent no certificate",
     );
 }
+
+#[test]
+fn openssls_settings_are_rejected_unless_they_change_nothing() {
+    for name in ["ssl.curves.list", "ssl.engine.location", "ssl.providers"] {
+        let error = ClientTls::new(&settings(&[&format!("{name}=x")])).unwrap_err();
+        assert_contains(&error.0, &format!("{name}: x is not supported"));
+    }
+
+    let harmless = "ssl.providers=default,legacy; enable.ssl.certificate.verification=false";
+    let tls = client(&["ssl.ca.location=@ca.pem", harmless]);
+    assert_contains(&tls.warnings().concat(), "verification=false has no effect");
+}
