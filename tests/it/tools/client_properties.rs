@@ -76,3 +76,36 @@ async fn a_property_overrides_the_file_and_a_flag_overrides_both() {
     let nameless = call(&format!("kafka-topics --list -b {address} -X s3cret"));
     assert_fails(nameless, "-X and --command-property take NAME=VALUE\n").await;
 }
+
+#[tokio::test]
+async fn a_misspelled_name_is_an_error_only_on_the_command_line() {
+    const TYPO: &str = "securty.protocol=SASL_SSL";
+    for command in COMMANDS {
+        let line = format!("{command} --bootstrap-server localhost:1 -X {TYPO}");
+        let output = call(&line).output().await;
+
+        let said = String::from_utf8_lossy(&output.stderr);
+        let is_refused = !output.status.success() && said.contains("is not a client property");
+        assert!(is_refused, "{line}: {output:?}");
+    }
+
+    let broker = Broker::start();
+    let folder = tempfile::tempdir().expect("a directory");
+    std::fs::write(folder.path().join("typo"), TYPO).expect("written");
+    let list = format!("kafka-topics --list --bootstrap-server {}", broker.address);
+    run_ok(call(&format!("{list} --command-config typo")).within(folder.path())).await;
+
+    let consume = format!(
+        "kafka-console-consumer --topic t --timeout-ms 1 --command-property {TYPO} \
+         --bootstrap-server {}",
+        broker.address
+    );
+    let compat = call(&consume)
+        .variable("KAFKA_CLI_COMPAT", "4.3")
+        .transcript()
+        .await;
+    assert!(
+        compat.contains("Processed a total of 0 messages"),
+        "{compat}"
+    );
+}

@@ -22,8 +22,12 @@ async fn no_message_repeats_a_secret() {
             "put it in a --command-config file",
         ),
         (
-            "kafka-console-producer --topic t --command-property ssl.key.pasword=aHVudGVy",
+            "kafka-console-producer --topic t --command-property my.pasword=aHVudGVy",
             "ps shows the secret",
+        ),
+        (
+            "kafka-console-producer --topic t --command-property ssl.key.pasword=aHVudGVy",
+            "did you mean ssl.key.password?",
         ),
         (
             "kafka-topics --list password=\"aHVudGVy\";",

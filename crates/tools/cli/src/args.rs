@@ -324,7 +324,11 @@ pub struct Options {
 impl Options {
     /// Parses the arguments after the tool's name. `strict` uses only Kafka's rules and messages.
     pub fn parse(command: Command, args: &[String], strict: bool) -> Result<Options, Usage> {
-        Options::parse_among(|_| Vec::new(), command, args, strict)
+        let options = Options::parse_among(|_| Vec::new(), command, args, strict)?;
+        if strict {
+            return Ok(options);
+        }
+        options.check_property_names()
     }
 
     /// Like [`Options::parse`], but the error for an unknown option names other tools that have it.

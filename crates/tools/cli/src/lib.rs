@@ -42,6 +42,7 @@ pub mod java_json;
 mod json_error;
 pub mod json_fields;
 mod local_broker;
+mod misspelled_property;
 mod progress;
 pub mod retry_notices;
 pub mod secret_text;

@@ -95,7 +95,8 @@ fn parse(
     let compat = session.compat();
     let is_strict = compat && !uses_argparse4j(tool);
     match Options::parse_among(other_tools, command, words, is_strict) {
-        Ok(options) => Ok(options.with_kafka_errors(compat)),
+        Ok(options) if compat => Ok(options.with_kafka_errors(true)),
+        Ok(options) => options.with_kafka_errors(false).check_property_names(),
         // Kafka's `kafka-get-offsets` catches its own argument parsing errors.
         Err(usage) if compat && tool.name == "kafka-get-offsets" => {
             Err(Usage(format!("Error occurred: {usage}")))
@@ -207,7 +208,8 @@ pub(crate) fn parse_builtin_args(
     let words = args::args_to_utf8(words.iter().cloned())?;
     session.redact_secrets_in(&words);
 
-    let options = Options::parse_among(other_tools, command.clone(), &words, false)?;
+    let options = Options::parse_among(other_tools, command.clone(), &words, false)?
+        .check_property_names()?;
     session.choose(&options);
 
     if options.has("help") {

@@ -8,7 +8,7 @@ use ottla_client_core::{AddressMap, with_default_port};
 
 use super::{FORMER_COMMAND_CONFIG, Options};
 use crate::exit::Usage;
-use crate::{advertised, time};
+use crate::{advertised, misspelled_property, time};
 
 const OTTLA: &str = "ottla";
 
@@ -223,6 +223,22 @@ impl Options {
                 properties: all(&["consumer-property", "producer-property", "command-property"]),
             },
         }
+    }
+
+    /// Returns an error if the name of a client property on the command line is misspelled.
+    pub fn check_property_names(self) -> Result<Options, Usage> {
+        let flags = [
+            CLIENT_PROPERTY,
+            "command-property",
+            "consumer-property",
+            "producer-property",
+            "producer-props",
+        ];
+        let pairs = flags.iter().flat_map(|flag| self.values_if_defined(flag));
+        for (name, _) in pairs.filter_map(|pair| pair.split_once('=')) {
+            misspelled_property::check(name.trim())?;
+        }
+        Ok(self)
     }
 
     /// Returns all values of `--connect-to` or `--to-connect-to`, separated by commas.

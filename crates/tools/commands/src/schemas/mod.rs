@@ -34,8 +34,9 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let words = args::args_to_utf8(words.iter().cloned())?;
     session.redact_secrets_in(&words);
     let advised = |mistake: Usage| options::misplaced_setting(&words).unwrap_or(mistake);
-    let options =
-        Options::parse_among(crate::other_tools, command(), &words, false).map_err(advised)?;
+    let options = Options::parse_among(crate::other_tools, command(), &words, false)
+        .map_err(advised)?
+        .check_property_names()?;
     session.choose(&options);
     if options.has("help") {
         return ottla_cli::help::help(session, command(), options.typed());
