@@ -216,3 +216,14 @@ async fn a_misspelt_subcommand_gets_a_suggestion() {
         "{both}"
     );
 }
+
+#[tokio::test]
+async fn the_keys_of_scram_users_are_hidden() {
+    let work = fixture_dir();
+    let format = "kafka-storage format -s -t sB2uZnh5TGWkQnRvM7cFWA -c e.properties \
+                  -S SCRAM-SHA-256=[name=alice,password=alice-secret]";
+
+    let printed = call(format).within(work.path()).transcript().await;
+    let hidden = "salt=[hidden], storedKey=[hidden], serverKey=[hidden]";
+    assert!(printed.contains(hidden), "{printed}");
+}

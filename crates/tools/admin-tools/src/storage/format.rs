@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, print_json};
+use ottla_cli::secret_text::HIDDEN;
 use ottla_cli::session::Session;
 use ottla_log::metadata::features::{
     FEATURES, KRAFT_VERSION, LATEST_METADATA_VERSION, METADATA_VERSION, MetadataVersion,
@@ -137,7 +138,7 @@ pub(super) fn run(
         writeln!(
             session.out,
             "Bootstrap metadata: {}",
-            bootstrap_text(&bootstrap, version)
+            bootstrap_text(&bootstrap, version, session.compat())
         )?;
 
         for directory in &directories {
@@ -510,9 +511,18 @@ fn bootstrap_records(
     Ok(records)
 }
 
-/// Formats the bootstrap records like Java's `toString`.
-fn bootstrap_text(records: &[VersionedRecord], version: MetadataVersion) -> String {
+/// Formats the bootstrap records like Java's `toString`. That includes SCRAM's salts and keys,
+/// which would let the reader of a log guess passwords offline and pose as a broker.
+fn bootstrap_text(
+    records: &[VersionedRecord],
+    version: MetadataVersion,
+    shows_keys: bool,
+) -> String {
     let bytes = |bytes: &[u8]| {
+        if !shows_keys {
+            return HIDDEN.to_owned();
+        }
+
         let numbers: Vec<String> = bytes
             .iter()
             .map(|byte| byte.cast_signed().to_string())
