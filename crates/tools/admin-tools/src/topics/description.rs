@@ -257,7 +257,7 @@ fn heading(topic: &TopicDescription, width: Option<usize>, color: bool) -> Strin
 fn state(partition: &PartitionDescription, min_insync_replicas: usize) -> TableCell {
     if partition.leader.is_none() {
         TableCell::with_tone("no leader", Tone::Bad)
-    } else if partition.isr.len() < min_insync_replicas {
+    } else if partition.isr.len() < partition.effective_min_isr(min_insync_replicas) {
         TableCell::with_tone("under min isr", Tone::Bad)
     } else if partition.reassignment.is_some() {
         TableCell::with_tone("moving", Tone::Warning)
@@ -464,6 +464,24 @@ mod tests {
             }),
             [0; 0]
         );
+    }
+
+    #[test]
+    fn the_min_isr_is_capped_at_the_number_of_replicas() {
+        let mut topic = topic();
+        topic.min_insync_replicas = 3;
+        topic.partitions.truncate(1);
+        assert!(format_table(std::slice::from_ref(&topic), None, false).ends_with(" ok\n"));
+
+        for uncapped_min_isr in [false, true] {
+            let filters = Filters {
+                under_min_isr: true,
+                uncapped_min_isr,
+                ..Filters::default()
+            };
+            let listed = filter(vec![topic.clone()], &filters, &[1, 2].into());
+            assert_eq!(!listed.is_empty(), uncapped_min_isr);
+        }
     }
 
     #[test]

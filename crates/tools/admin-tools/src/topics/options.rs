@@ -399,6 +399,7 @@ pub(super) fn parse_request(
                 unavailable: options.has("unavailable-partitions"),
                 under_min_isr: options.has("under-min-isr-partitions"),
                 at_min_isr: options.has("at-min-isr-partitions"),
+                uncapped_min_isr: session.compat(),
                 overrides: options.has("topics-with-overrides"),
             };
             Request::Describe(Describe {
@@ -546,11 +547,11 @@ fn check_as_kafka(configs: &BTreeMap<String, String>) -> Result<(), ConfigError>
 }
 
 fn parse_pair(text: &str, mode: Mode) -> Result<(String, String), Failure> {
-    // Kafka splits at every '=' and requires exactly two parts, so a value cannot be empty or
-    // contain '='.
+    // Kafka 4.3 splits at every '=' and requires exactly two parts, so a value cannot be empty or
+    // contain '='. But an empty list is a valid value, as for `cleanup.policy`.
     let parts: Vec<&str> = text.split('=').collect();
     if let [key, value] = parts[..]
-        && !value.trim().is_empty()
+        && (matches!(mode, Mode::Native) || !value.trim().is_empty())
     {
         return Ok((key.trim().to_owned(), value.trim().to_owned()));
     }
@@ -608,8 +609,15 @@ mod tests {
             configs.into_iter().collect::<Vec<_>>(),
             [("a".into(), "3".into()), ("b.ms".into(), "120000".into())]
         );
-        for bad in ["a", "a=", "a=b=c"] {
+        for bad in ["a", "a=b=c"] {
             assert!(parse_configs(&[bad], Mode::Native).is_err(), "{bad}");
         }
+
+        let empty = ["cleanup.policy="];
+        assert_eq!(
+            parse_configs(&empty, Mode::Native).unwrap()["cleanup.policy"],
+            ""
+        );
+        assert!(parse_configs(&empty, Mode::Compat).is_err());
     }
 }

@@ -24,6 +24,8 @@ pub struct Filters {
     pub unavailable: bool,
     pub under_min_isr: bool,
     pub at_min_isr: bool,
+    /// Whether `min.insync.replicas` counts even above the number of replicas, as in Kafka 4.3.
+    pub uncapped_min_isr: bool,
     /// Whether to show only topics with overridden configs, without their partitions.
     pub overrides: bool,
 }
@@ -187,6 +189,11 @@ impl PartitionDescription {
             .is_none_or(|leader| !live_brokers.contains(&leader))
     }
 
+    /// Returns the in-sync replicas that a write needs. Brokers cap the setting at the replicas.
+    pub fn effective_min_isr(&self, min_insync_replicas: usize) -> usize {
+        min_insync_replicas.min(self.replicas.len())
+    }
+
     fn is_under_min_isr(&self, min_insync_replicas: usize) -> bool {
         self.leader.is_none() || self.isr.len() < min_insync_replicas
     }
@@ -198,6 +205,12 @@ impl PartitionDescription {
         min_insync_replicas: usize,
         live_brokers: &BTreeSet<i32>,
     ) -> bool {
+        let min_insync_replicas = if filters.uncapped_min_isr {
+            min_insync_replicas
+        } else {
+            self.effective_min_isr(min_insync_replicas)
+        };
+
         let is_selected = filters
             .partitions
             .as_ref()
