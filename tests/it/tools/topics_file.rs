@@ -390,36 +390,40 @@ async fn a_single_node_reads_a_mounted_directory_of_production_files() {
 }
 
 #[tokio::test]
-async fn subdirectories_are_read_on_request_and_otherwise_reported() {
+async fn each_file_below_a_directory_is_read_once() {
     let broker = Broker::start();
     run_ok(topics(&broker, "create audit")).await;
 
     let dir = tempfile::tempdir().expect("a directory");
-    for name in ["all/payments/eu", "all/docs", "all/.git"] {
+    for name in ["all/payments/eu", "all/docs", "all/.git", "mount/..1/eu"] {
         std::fs::create_dir_all(dir.path().join(name)).expect("room");
     }
     write(&dir.path().join("all"), "- name: audit");
     write(&dir.path().join("all/payments/eu"), "- name: refunds");
     write(&dir.path().join("all/.git"), "- name: hidden");
-    std::os::unix::fs::symlink("..", dir.path().join("all/payments/cycle")).expect("a link");
+    write(&dir.path().join("mount/..1"), "- name: audit");
+    write(&dir.path().join("mount/..1/eu"), "- name: refunds");
+    for (link, target) in [
+        ("all/payments/cycle", ".."),
+        ("all/parent", ".."),
+        ("all/docs/same.yaml", "../topics.yaml"),
+        // Kubernetes mounts a ConfigMap in this way.
+        ("mount/..data", "..1"),
+        ("mount/topics.yaml", "..data/topics.yaml"),
+        ("mount/eu", "..data/eu"),
+    ] {
+        std::os::unix::fs::symlink(target, dir.path().join(link)).expect("a link");
+    }
     let check = |words: &str| {
         topics(&broker, &format!("apply {words} --check"))
             .within(dir.path())
             .transcript()
     };
 
-    let flat = check("all/").await;
-    assert!(
-        flat.ends_with(
-            "skipped 1 file in subdirectories, such as all/payments/eu/topics.yaml; add \
-             --recursive to include them\n"
-        ),
-        "{flat}"
-    );
-
     for words in [
-        "all -R",
-        "all all/payments/eu",
+        "all/",
+        "mount",
+        "all ./all/payments/eu",
         "all/topics.yaml all/payments/eu/topics.yaml",
     ] {
         let both = check(words).await;

@@ -179,7 +179,7 @@ pub(super) const APPLY: ShortCommand = ShortCommand {
     }],
     tool: &ottla_admin_tools::topics::declarative::apply::TOOL,
     own_flags: Vec::new,
-    letters: &[('f', "file"), ('R', "recursive")],
+    letters: &[('f', "file")],
     examples: &[
         ("topics.yaml", ""),
         ("topics.yaml --execute", ""),

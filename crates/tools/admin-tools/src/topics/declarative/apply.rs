@@ -2,7 +2,7 @@
 //!
 //! Invariant: nothing is changed unless the cluster has validated the whole plan.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::Path;
 
@@ -40,7 +40,6 @@ fn command() -> Command {
             "file",
             "Topics file or directory, instead of the FILE argument",
         ),
-        flag("recursive", "Also read the subdirectories of a directory"),
         args::encoding("the files"),
         flag("execute", "Apply the changes").long_help(
             "Apply the changes. Those that may delete records, move keys or alter a service's \
@@ -76,16 +75,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         .into_iter()
         .map(|path| (path != "-").then(|| Path::new(path)))
         .collect();
-    let mut skipped = BTreeSet::new();
-    let specs = file::read(
-        &paths,
-        options.has("recursive"),
-        session.encoding(),
-        &mut skipped,
-    );
-    if let Some(warning) = file::skipped_warning(&skipped) {
-        session.warn(format_args!("{warning}; add --recursive to include them"));
-    }
+    let specs = file::read(&paths, session.encoding());
 
     let result = specs.map_err(anyhow::Error::from).and_then(|specs| {
         connect::with_admin(

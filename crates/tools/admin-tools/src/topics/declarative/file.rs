@@ -17,8 +17,6 @@ use ottla_wire::common::topic_name;
 use serde::{Deserialize, Deserializer};
 use serde_saphyr::{MessageFormatter, Spanned, UserMessageFormatter};
 
-use ottla_wire::common::errors::pluralize;
-
 /// The maximum size of all files together.
 const MAX_BYTES: usize = 32 << 20;
 /// The maximum number of YAML nodes, applied separately to the file and to alias expansion.
@@ -85,14 +83,8 @@ pub(super) fn with_location(path: &str, line: u64, failure: Failure) -> Failure 
     }
 }
 
-/// Reads the topics of files, and of the files in directories. `None` is standard input. Unless
-/// `is_recursive` is set, `skipped` gets the topics files of subdirectories, which are not read.
-pub(super) fn read(
-    paths: &[Option<&Path>],
-    is_recursive: bool,
-    encoding: Encoding,
-    skipped: &mut BTreeSet<PathBuf>,
-) -> Result<Vec<TopicSpec>, Failure> {
+/// Reads the topics of files, and of the files below directories. `None` is standard input.
+pub(super) fn read(paths: &[Option<&Path>], encoding: Encoding) -> Result<Vec<TopicSpec>, Failure> {
     let mut reader = SpecReader {
         encoding,
         ..SpecReader::default()
@@ -110,60 +102,50 @@ pub(super) fn read(
             continue;
         }
 
-        let (own, nested): (BTreeSet<_>, _) = topics_files(path, is_recursive)?
-            .into_iter()
-            .partition(|file| is_recursive || file.parent() == Some(path));
-        skipped.extend(nested);
-        if own.is_empty() {
+        let found = topics_files(path)?;
+        if found.is_empty() {
             let failure = Failure::new(format!("{name} has no .yaml, .yml or .json file"));
             return Err(failure.advise("name the directory that contains the files"));
         }
-        files.extend(own);
+        files.extend(found);
     }
 
+    // Links and overlapping operands can reach one file by several paths.
+    let mut seen = BTreeSet::new();
     for file in files {
-        skipped.remove(&file);
-        reader.add(&file.to_string_lossy(), File::open(&file))?;
+        if seen.insert(file.canonicalize().unwrap_or_else(|_| file.clone())) {
+            reader.add(&file.to_string_lossy(), File::open(&file))?;
+        }
     }
     reader.finish(&name)
-}
-
-/// Returns the warning about the files that [`read`] has skipped, if there are any.
-pub(super) fn skipped_warning(skipped: &BTreeSet<PathBuf>) -> Option<String> {
-    let first = skipped.first()?.display();
-    let files = pluralize(skipped.len(), "file");
-    Some(format!(
-        "skipped {files} in subdirectories, such as {first}"
-    ))
 }
 
 fn unreadable(path: &str, error: &io::Error) -> Failure {
     Failure::new(format!("cannot read {path}: {error}"))
 }
 
-/// Lists the topics files of a directory and of its subdirectories. A subdirectory that cannot be
-/// read is an error only if `is_recursive` is set.
+/// Lists the topics files of a directory and of its subdirectories.
 ///
 /// The extension excludes editors' backups. Hidden entries are their lock files, or the `..data` of
-/// a Kubernetes volume, whose visible files are symbolic links.
-fn topics_files(root: &Path, is_recursive: bool) -> Result<Vec<PathBuf>, Failure> {
+/// a Kubernetes volume, whose visible entries are symbolic links.
+fn topics_files(root: &Path) -> Result<Vec<PathBuf>, Failure> {
     let mut files = Vec::new();
     let mut pending = vec![root.to_owned()];
-    let mut visited = BTreeSet::new();
+    let mut visited: BTreeSet<PathBuf> = BTreeSet::new();
 
     while let Some(directory) = pending.pop() {
-        // Links may form a cycle.
-        if !visited.insert(directory.canonicalize().ok()) {
+        let failed = |error: io::Error| unreadable(&directory.to_string_lossy(), &error);
+        let real = directory.canonicalize().map_err(failed)?;
+        if !visited.insert(real.clone()) {
             continue;
+        }
+        // A link to a parent of the root forms a cycle too, and would add the root's siblings.
+        if directory == root {
+            visited.extend(real.ancestors().map(Path::to_owned));
         }
 
         let listed = fs::read_dir(&directory).and_then(Iterator::collect::<io::Result<Vec<_>>>);
-        let entries = match listed {
-            Err(error) if is_recursive || directory == root => {
-                return Err(unreadable(&directory.to_string_lossy(), &error));
-            }
-            listed => listed.unwrap_or_default(),
-        };
+        let entries = listed.map_err(failed)?;
 
         for entry in entries {
             let name = entry.file_name().to_string_lossy().to_lowercase();
@@ -172,7 +154,8 @@ fn topics_files(root: &Path, is_recursive: bool) -> Result<Vec<PathBuf>, Failure
                 .any(|extension| name.ends_with(extension));
 
             match fs::metadata(entry.path()) {
-                _ if name.starts_with('.') => {}
+                // Only root can read the `lost+found` of a volume.
+                _ if name.starts_with('.') || name == "lost+found" => {}
                 Ok(target) if target.is_dir() => pending.push(entry.path()),
                 Ok(target) if !target.is_file() => {}
                 // A broken link is kept, so that opening it reports the error.

@@ -1,7 +1,6 @@
 //! Reads the file of `ottla serve --topics`. The executable passes this function to the broker,
 //! which does not depend on the tools.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use ottla_cli::exit::{Failure, excerpt};
@@ -19,12 +18,7 @@ pub fn read_topics_file(
     path: &Path,
     default_partitions: i32,
 ) -> Result<Vec<Vec<CreatableTopic>>, String> {
-    let mut skipped = BTreeSet::new();
-    let specs = file::read(&[Some(path)], false, Encoding::default(), &mut skipped);
-    if let Some(warning) = file::skipped_warning(&skipped) {
-        tracing::warn!("--topics {warning}; move them to {}", path.display());
-    }
-
+    let specs = file::read(&[Some(path)], Encoding::default());
     let specs = specs.and_then(|specs| check_configs(&specs).map(|()| specs));
     let specs = specs.map_err(|failure| escape::line(&failure.to_string()).into_owned())?;
 
