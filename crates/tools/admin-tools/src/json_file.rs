@@ -11,6 +11,7 @@ use std::str::FromStr;
 use ottla_cli::exit::{Failure, excerpt};
 use ottla_cli::java_json;
 use ottla_cli::json_fields::reject_duplicate_keys;
+use ottla_cli::units::without_zero_fraction;
 use ottla_wire::common::text::Encoding;
 use ottla_wire::common::{suggest, topic_name};
 use serde_json::Value;
@@ -277,7 +278,8 @@ impl<'a> Node<'a> {
     /// Parses an integer. `java_type` (`Integer` or `Long`) is used in the error message.
     pub(crate) fn integer<T: FromStr>(&self, java_type: &str) -> Result<T, Failure> {
         let number = match self.value {
-            Value::Number(number) => number.to_string().parse().ok(),
+            Value::Number(number) if self.is_compat => number.to_string().parse().ok(),
+            Value::Number(number) => without_zero_fraction(&number.to_string()).parse().ok(),
             Value::String(text) if !self.is_compat => text.trim().parse().ok(),
             _ => None,
         };
@@ -303,6 +305,7 @@ mod tests {
     fn accepts_quoted_numbers_and_any_field_case() {
         for text in [
             r#"{"partition":7}"#,
+            r#"{"partition":7.0}"#,
             "{\r\n\t\"Partition\" : \"7\"\r\n}\r\n",
         ] {
             assert_eq!(partition(text, false), Ok(7), "{text}");

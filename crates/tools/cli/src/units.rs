@@ -173,6 +173,15 @@ pub fn format_with_unit(name: &str, value: &str) -> Option<String> {
     (name.ends_with(".ms") && !parts.is_empty()).then(|| parts.join(" "))
 }
 
+/// Removes the fraction of a whole number that was saved as a float, as in `1500.0`. Three zeros
+/// stay, because they may follow a thousands separator.
+pub fn without_zero_fraction(number: &str) -> &str {
+    match number.split_once(['.', ',']) {
+        Some((whole, "0" | "00")) => whole,
+        _ => number,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,6 +1,6 @@
 //! Reads the CSV file for `--reset-offsets --from-file`. It may be `--export` output edited in a
-//! spreadsheet, so it may have a header, empty rows and any line ending. The separator is a comma,
-//! unless Excel's first line `sep=;` declares another.
+//! spreadsheet, so it may have a header, comments, empty rows and any line ending. The separator is
+//! a comma, unless Excel's first line `sep=;` declares another.
 //!
 //! Invariant: if one row cannot be understood, the whole file is rejected, so that a reset is never
 //! incomplete. Kafka's tool reads a missing number as 0, which moves a group back to the start;
@@ -8,6 +8,7 @@
 //! `CsvUtils`.
 
 use ottla_cli::exit::{Failure, excerpt};
+use ottla_cli::units::without_zero_fraction;
 use ottla_operations::groups::offsets::OffsetsByGroup;
 use ottla_wire::common::escape::unescape_csv_cell;
 use ottla_wire::common::text;
@@ -46,7 +47,7 @@ pub(crate) fn read(
 
 fn parse(text: &str, groups: &[&str], path: &str) -> Result<OffsetsByGroup, Failure> {
     // Concatenated files have byte order marks in the middle.
-    let text = text.replace('\u{feff}', "");
+    let text = without_comments(&text.replace('\u{feff}', ""), groups);
     let (start, separator) = skip_preamble(&text);
 
     let mut plan = OffsetsByGroup::new();
@@ -205,11 +206,11 @@ impl Columns {
         };
 
         let number = &fields[self.partition];
-        let Ok(partition @ 0..) = number.parse::<i32>() else {
+        let Ok(partition @ 0..) = without_zero_fraction(number).parse::<i32>() else {
             return Err(format!("'{number}' is not a partition's number"));
         };
         let number = &fields[self.offset];
-        let Ok(offset @ 0..) = number.parse::<i64>() else {
+        let Ok(offset @ 0..) = without_zero_fraction(number).parse::<i64>() else {
             return Err(format!("'{number}' is not an offset"));
         };
 
@@ -268,15 +269,29 @@ fn is_header_row(fields: &[String]) -> bool {
         && !fields.iter().any(|field| field.parse::<i64>().is_ok())
 }
 
-/// Skips PowerShell's `#TYPE` line and Excel's `sep=` line. Returns where the rows begin, and the
-/// separator.
-fn skip_preamble(text: &str) -> (usize, u8) {
-    let mut rest = text;
-    if rest.starts_with("#TYPE ") {
-        rest = rest.trim_start_matches(|it| !LINE_ENDS.contains(&it));
-        rest = rest.trim_start_matches(LINE_ENDS);
-    }
+/// Blanks the lines that begin with `#`, such as PowerShell's `#TYPE`. A header stays, because it
+/// orders the columns, and so does a row of one of the `groups`.
+fn without_comments(text: &str, groups: &[&str]) -> String {
+    let is_comment = |line: &str| {
+        let Some(rest) = line.trim_start().strip_prefix('#') else {
+            return false;
+        };
+        let cells = rest.split([',', ';']).map(|cell| cell.trim().to_owned());
+        let cells: Vec<String> = cells.collect();
 
+        let is_header = cells.len() > 2
+            && !cells.iter().any(|cell| cell.contains(' '))
+            && is_header_row(&cells);
+        !is_header && !groups.contains(&format!("#{}", cells[0]).as_str())
+    };
+
+    let lines = text::lines(text).map(|line| if is_comment(line) { "" } else { line });
+    lines.flat_map(|line| [line, "\n"]).collect()
+}
+
+/// Skips Excel's `sep=` line. Returns where the rows begin, and the separator.
+fn skip_preamble(text: &str) -> (usize, u8) {
+    let rest = text.trim_start_matches(LINE_ENDS);
     let start = text.len() - rest.len();
     match rest.as_bytes() {
         [b's', b'e', b'p', b'=', separator, b'\r' | b'\n', ..] => {
@@ -428,6 +443,9 @@ mod tests {
             "TOPIC,PARTITION,NEW-OFFSET\nt,0,5\nu,1,7",
             "sep=;\nTopic;Partition;Offset\nt;0;5\nu;1;7",
             "g,t,0,5\ng,u,1,7",
+            "t,0.0,5.0\nu,1,7.00",
+            "# the \"old offsets, by partition\rt,0,5\n#t,1,9\n  # note\nu,1,7\n# end",
+            "# topic,offset,partition\nt,5,0\nu,7,1",
             "offset,topic,partition\n5,t,0\n7,u,1",
             "#TYPE System.Object\n\"Topic\",\"Partition\",\"Offset\"\n\"t\",\"0\",\"5\"\n\u{feff}\"u\",\"1\",\"7\"",
             "sep=;\nGROUP;TOPIC;PARTITION;CURRENT-OFFSET\ng;t;0;5\ng;u;1;7",
@@ -444,6 +462,8 @@ mod tests {
             Ok(vec!["a t-0 5".into(), "b t-0 7".into()])
         );
         assert_eq!(read("\"a,b\",t,0,5", &[]), Ok(vec!["a,b t-0 5".into()]));
+        assert_eq!(read("#a,t,0,5", &["#a"]), Ok(vec!["#a t-0 5".into()]));
+        assert_eq!(read("\"#a\",t,0,5", &[]), Ok(vec!["#a t-0 5".into()]));
         assert_eq!(read("", &["g"]), Ok(vec![]));
     }
 
@@ -471,6 +491,10 @@ mod tests {
         assert_eq!(
             cause("t,0,1E+06", &["g"]),
             "t,0,1E+06; '1E+06' is not an offset"
+        );
+        assert_eq!(
+            cause("# note\nt,0,1.000", &["g"]),
+            "t,0,1.000; '1.000' is not an offset"
         );
         assert_eq!(
             cause("t,-1,5", &["g"]),

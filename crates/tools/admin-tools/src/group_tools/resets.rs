@@ -76,7 +76,8 @@ pub(crate) fn reset_csv(
 fn escape_csv(name: &str) -> String {
     let text = escape::escape_csv_cell(name);
     // Some spreadsheets split at semicolons, and `sep=` at the start of a file sets the separator.
-    if text.contains([',', ';', '"', ' ', '=']) {
+    // A line that begins with `#` would be read as a comment.
+    if text.contains([',', ';', '"', ' ', '=', '#']) {
         quoted(&text)
     } else {
         text.into_owned()
