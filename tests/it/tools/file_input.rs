@@ -133,9 +133,13 @@ async fn json_values_keep_their_text_and_errors_name_their_line() {
 
     let document = "{\n\"id\":7\n}\n";
     assert_ends(
-        &produce_and_read(&broker, "-k k", document).await,
-        "the input looks like multi-line JSON",
-        "\nk={|k=\"id\":7|k=}|",
+        &produce_and_read(&broker, "-q", document).await,
+        "the input is multi-line JSON; add --input values",
+        "failed ",
+    );
+    assert_eq!(
+        produce_and_read(&broker, "--input lines", document).await,
+        "={|=\"id\":7|=}|"
     );
     assert_ends(
         &produce_and_read(&broker, "--input json", document).await,
@@ -165,6 +169,13 @@ async fn other_encodings_are_refused_unless_they_are_named() {
         let named = format!("{flags} --encoding windows-1251");
         assert_eq!(produce_and_read(&broker, &named, input).await, records);
     }
+
+    // kcat exports the bytes of a binary value as they are.
+    broker.connect().create_topic("binary", 1);
+    let export = b"{\"topic\":\"binary\",\"offset\":0,\"payload\":\"\xf4\\u0003\x80\"}\n";
+    run_ok(call_at(&broker, "ottla produce --input json").input(export)).await;
+    let mut stored = call_at(&broker, "ottla consume binary --format %s");
+    assert_eq!(stored.output().await.stdout, b"\xf4\x03\x80");
 
     let unmarked: Vec<u8> = r#"{"value":"a"}"#.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for flags in ["--input json", "--input values"] {
@@ -243,11 +254,7 @@ async fn csv_is_read_as_spreadsheets_save_it() {
         "line 2 is not UTF-8",
         "--encoding\nfailed ",
     );
-    assert_ends(
-        &csv(b"zip\nTotal\n").await,
-        "line 2 looks like a row of totals",
-        r#"Total={"zip":"Total"}|"#,
-    );
+    assert_eq!(csv(b"ZIP\nTotal\n").await, r#"Total={"ZIP":"Total"}|"#);
     assert_eq!(
         produce_and_read(&broker, "--input csv", "a,b \n 1 , 2 \n").await,
         r#"={"a":" 1 ","b":"2"}|"#
@@ -326,12 +333,8 @@ async fn unnamed_and_repeated_columns_are_named_by_position() {
             "{'a':'1','b':'2','column_3':''}{'a':'3','b':'4','column_3':'5'}",
         ),
     ] {
-        let (records, messages) = preview_csv(&broker, "", input).await;
-        assert_eq!(records, expected, "{input}: {messages}");
-        assert!(
-            messages.lines().count() == 1 && messages.contains("named by their position"),
-            "{input}: {messages}"
-        );
+        let read = preview_csv(&broker, "", input).await;
+        assert_eq!(read, (expected.to_owned(), String::new()), "{input}");
     }
 
     let unused = preview_csv(&broker, "", ",a,,b,\n,1,,2\n").await;
@@ -411,30 +414,35 @@ async fn the_type_line_of_powershell_is_not_the_header() {
 }
 
 #[tokio::test]
-async fn a_preamble_as_wide_as_the_table_causes_a_warning() {
+async fn a_preamble_as_wide_as_the_table_is_rejected() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     let table = "name,score\nann,1\nbob,2\ncy,3\n";
 
     for (preamble, line) in [
         ("Exported,3 March\n", 2),
-        ("Report,Sales,\n", 2),
+        ("Account:,Main\r\nPeriod:,March 2026\r\n", 3),
+        ("Report,Sales\r\n,\r\n", 3),
         ("Exported,3 March\n\nBy,me\n", 4),
     ] {
         let input = format!("{preamble}{table}");
-        let (_, messages) = preview_csv(&broker, "", &input).await;
         let flag = format!("--header-line {line}");
-        assert!(messages.contains(&flag), "{input}: {messages}");
+        // A pipe is not validated in advance, and still none of it is sent.
+        let call = call_at(&broker, "ottla produce t --input csv");
+        assert_fails(call.piped_input(input.as_bytes()), &flag).await;
 
         let clean = preview_csv(&broker, "", table).await;
         assert_eq!(preview_csv(&broker, &flag, &input).await, clean);
     }
 
+    assert_eq!(run_ok(call_at(&broker, "ottla consume t")).await, "");
+
     for (flags, input) in [
         ("", "name,score\nann,none\nbob,2\ncy,3\n"),
         ("", "name,q1\nann,\nbob,2\ncy,3\n"),
         ("", "name,line2\nann,x\nbob,y\ncy,z\ndi,4\n"),
-        ("--header-line 1", "name,q1\nann,none\nbob,2\ncy,3\n"),
+        ("", "name,q1\r\nann,absent\r\nbob,2\r\ncy,3\r\n"),
+        ("--header-line 1", "name,May 2026\nann,ill\nbob,2\ncy,3\n"),
     ] {
         assert_eq!(preview_csv(&broker, flags, input).await.1, "", "{input}");
     }
@@ -447,7 +455,12 @@ async fn csv_may_lack_a_header_or_the_last_cells_of_a_row() {
     let both = "{'a':'1','b':'x'}{'a':'2','b':''}";
 
     for (flags, input, expected, message) in [
-        ("", "a,b\n1,x\n2\n", both, "line 3 has only 1 of 2"),
+        ("", "a,b\n1,x\n2\n", both, ""),
+        ("", "a,b\r\n1,x\r\n2\r\n", both, ""),
+        ("", "a,b,\n1,x\n2,", both, ""),
+        ("", "a,b\n1,x\n2", "", "seems to be cut off"),
+        ("", "a,b,c\n1,x,y\n(1 row)\n", "", "line 3 has only 1 of 3"),
+        ("", "```\na\nx\n```\n", "", "Markdown"),
         ("--columns a,b", "1;x\n2;\n", both, ""),
         ("--columns a,b", "a,b\n1,x\n2,\n", both, ""),
         ("--columns a,b --header-line 1", "c\n1,x\n2,\n", both, ""),
@@ -492,7 +505,7 @@ async fn a_schema_gives_csv_cells_their_types() {
         let path = folder.path().join(name);
         std::fs::write(&path, schema).expect("written");
         let flags = format!("-q --input csv --value-schema {}", path.display());
-        let valid = "s,n,b\n1,2,TRUE\n,,false\n";
+        let valid = "S,n,B\n1,2,TRUE\n,,false\n";
         assert_eq!(
             produce_and_read(&broker, &flags, valid).await,
             r#"={"s":"1","n":2,"b":true}|={"s":"","n":null,"b":false}|"#
@@ -501,6 +514,37 @@ async fn a_schema_gives_csv_cells_their_types() {
             &produce_and_read(&broker, &flags, format!("{valid}x,01067,true\n")).await,
             "line 4: the value does not fit its schema",
             "failed ",
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_number_that_would_become_another_time_is_rejected() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("r.avsc");
+    let fields = r#"{"name":"day","type":["null",{"type":"int","logicalType":"date"}]},
+        {"name":"ms","type":["null",{"type":"long","logicalType":"timestamp-millis"}]},
+        {"name":"us","type":{"type":"long","logicalType":"timestamp-micros"}}"#;
+    let schema = format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#);
+    std::fs::write(&path, schema).expect("written");
+    let flags = format!("-q --bare --value-schema {}", path.display());
+
+    for (row, message) in [
+        ("2026-03-15,1769848200000,1769848200000000", ""),
+        (",253402300799000,0", ""),
+        ("46096,,0", "line 2, column 'day': 46096 is a number"),
+        (",1769848200,0", "looks like seconds"),
+        (",1769848200000000,0", "looks like microseconds"),
+        (",46096,0", "looks like a spreadsheet's day number"),
+        (",,1769848200000", "looks like milliseconds"),
+    ] {
+        let (records, messages) =
+            preview_csv(&broker, &flags, &format!("day,ms,us\n{row}\n")).await;
+        assert!(
+            messages.contains(message) && records.is_empty() != message.is_empty(),
+            "{row}: {messages}"
         );
     }
 }

@@ -76,7 +76,7 @@ async fn pasted_control_characters_are_sent_unchanged() {
 }
 
 #[tokio::test]
-async fn pasted_indented_json_gets_one_notice() {
+async fn pasted_indented_json_is_rejected_whole() {
     let broker = broker();
     let mut screen = prompt(&broker, "ottla produce t").await;
     let document = "\x1b[200~{\r  \"a\": 1\r}\r\x1b[201~";
@@ -84,10 +84,9 @@ async fn pasted_indented_json_gets_one_notice() {
     assert_eq!(screen.ends().await, Some(0));
 
     screen
-        .shows(&[">{\"a\": 1} \n >{ \n ottla produce: the input looks like multi-line JSON"])
+        .shows(&[">{\"a\": 1} \n >{ \n ottla produce: the input is multi-line JSON"])
         .await;
-    let output = String::from_utf8_lossy(&screen.bytes()).into_owned();
-    assert_eq!(output.matches("multi-line JSON").count(), 1);
+    assert_eq!(values(&broker), ["{\"a\": 1}"]);
 }
 
 #[tokio::test]

@@ -169,34 +169,6 @@ pub(super) fn reject_nul(text: &[u8], line: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns a notice if the first block suggests that the input is not one record per line.
-pub(super) fn input_format_warning(block: &[u8]) -> Option<&'static str> {
-    let mut rest = block.trim_ascii_start();
-    let first = LineSplitter::default().next(&mut rest)?.trim_ascii();
-
-    let opens_json = matches!(
-        first,
-        [b'{' | b'[']
-            | b"[{"
-            | b"[ {"
-            | [b'{', b'"', .., b',' | b'{' | b'[']
-            | [b'[', b'{', .., b',']
-    );
-    if opens_json {
-        Some(
-            "the input looks like multi-line JSON, but each line is sent as a record; use --input \
-             values to send whole documents",
-        )
-    } else if !rest.is_empty() && block.contains(&0) {
-        Some(
-            "the input looks binary, but each line is sent as a record; use --file to send it as \
-             one record",
-        )
-    } else {
-        None
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -24,6 +24,7 @@ mod flags;
 mod generate;
 mod input;
 mod json_input;
+mod not_lines;
 mod offset_printer;
 mod options;
 mod outcome;

@@ -9,7 +9,8 @@ use ottla_wire::common::clock::Clock;
 use ottla_wire::common::text;
 
 use super::{Ending, Input, LINES_PER_TIMESTAMP, SendLoop, import};
-use crate::console_producer::input::{self, BlockReader, LineSplitter};
+use crate::console_producer::input::{BlockReader, LineSplitter};
+use crate::console_producer::not_lines::{self, PastedJson};
 use crate::console_producer::prompt::{Prompt, PromptInput};
 use crate::console_producer::source::{self, Source};
 
@@ -19,7 +20,7 @@ impl SendLoop<'_> {
         let mut prompt = Prompt::open(session.variable("TERM"), self.max_line_bytes())
             .context("cannot read from the terminal")?;
         let mut notices = OutageNotices::new(self.producer.cluster());
-        let mut checks_lines = self.request.checks_lines;
+        let mut pasted = self.request.checks_lines.then(PastedJson::default);
 
         loop {
             let typed = tokio::select! {
@@ -40,11 +41,11 @@ impl SendLoop<'_> {
             match typed {
                 PromptInput::Line(line) => {
                     // A document can be pasted at any time, so check each line.
-                    if checks_lines && let Some(notice) = input::input_format_warning(&line) {
-                        checks_lines = false;
-                        session.warn(notice);
+                    match pasted.as_mut().map(|pasted| pasted.is_record(&line)) {
+                        None | Some(Ok(true)) => self.send_line(session, &line).await?,
+                        Some(Ok(false)) => {}
+                        Some(Err(failure)) => self.handle_invalid_line(session, failure.into())?,
                     }
-                    self.send_line(session, &line).await?;
                 }
                 PromptInput::TooLong => {
                     self.line += 1;
@@ -95,6 +96,9 @@ impl SendLoop<'_> {
                 // The `.sh` names do not decode, but a mark cannot be meant as part of a field.
                 if request.behavior.skips_editor_artifacts && request.input.has_fields() {
                     rest = text::bytes_without_mark(rest);
+                }
+                if request.checks_lines {
+                    Box::pin(not_lines::check_start(rest, &mut blocks)).await?;
                 }
                 if !self.is_validated {
                     self.warn_about_format(session, path, rest);
@@ -186,7 +190,7 @@ impl SendLoop<'_> {
         }
     }
 
-    /// Warns if the start of the input does not look like UTF-8 with one record per line.
+    /// Warns if the start of the input has a byte order mark.
     fn warn_about_format(&self, session: &mut Session, path: &str, block: &[u8]) {
         if text::has_mark(block) && self.request.behavior.explains_mistakes {
             session.warn_unless_scripted(format_args!(
@@ -194,10 +198,6 @@ impl SendLoop<'_> {
                  produce' sends it as UTF-8 text",
                 source::name(path)
             ));
-        } else if self.request.checks_lines
-            && let Some(notice) = input::input_format_warning(block)
-        {
-            session.warn(notice);
         }
     }
 

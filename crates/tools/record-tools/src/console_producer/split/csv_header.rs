@@ -9,7 +9,8 @@ use csv::StringRecord;
 use ottla_cli::exit::excerpt;
 use ottla_schema::Schema;
 
-use super::csv_types::{CellType, FieldTypes};
+use super::csv_preamble::{Row, is_number};
+use super::csv_types::{CellType, FieldTypes, only_similar};
 use super::stream::{Item, Stream};
 
 struct Column {
@@ -17,7 +18,6 @@ struct Column {
     cell_type: CellType,
     /// Whether the column is left out until it has a value. Spreadsheets export unused columns.
     is_optional: bool,
-    is_renamed: bool,
 }
 
 pub(super) struct Header {
@@ -25,8 +25,8 @@ pub(super) struct Header {
     origin: String,
     columns: Vec<Column>,
     key_column: Option<usize>,
-    has_warned_of_names: bool,
-    has_warned_of_short_row: bool,
+    /// The number of columns up to the last one that has a name.
+    named_width: usize,
 }
 
 /// Returns whether a first row has numbers that are unlikely to be column names.
@@ -42,33 +42,9 @@ pub(super) fn looks_like_data(row: &StringRecord) -> bool {
     !is_numbered && row.iter().enumerate().any(is_data)
 }
 
-fn is_number(cell: &str) -> bool {
-    cell.bytes().any(|byte| byte.is_ascii_digit()) && cell.parse::<f64>().is_ok()
-}
-
-pub(super) fn filled_cells(row: &StringRecord) -> usize {
-    row.iter().filter(|cell| !cell.trim().is_empty()).count()
-}
-
-/// Returns the line of the column names below a preamble that is as wide as the table, and so is
-/// valid CSV. Such a preamble has a date or a number, or is padded with empty cells, and the names
-/// are the last row without digits.
-pub(super) fn likely_header(first_rows: &[(u64, StringRecord)]) -> Option<u64> {
-    let has_digits = |row: &StringRecord| row.as_slice().bytes().any(|byte| byte.is_ascii_digit());
-    let ((_, first), rows) = first_rows.split_first()?;
-    let is_preamble = has_digits(first) || filled_cells(first) < first.len();
-    let index = rows.iter().rposition(|(_, row)| !has_digits(row))?;
-    let (line, names) = &rows[index];
-
-    // Most rows of a table with few numbers lack digits.
-    let has_data = rows.len() - index > index + 2;
-    let are_names = names != first && filled_cells(names) == rows.get(index + 1)?.1.len();
-    (is_preamble && has_data && are_names).then_some(*line)
-}
-
 impl Header {
-    /// Builds the columns, renaming empty and duplicate names. `origin` says where the names come
-    /// from, for error messages.
+    /// Builds the columns. It renames empty and duplicate names, and those that the schema spells
+    /// in another way. `origin` says where the names come from, for error messages.
     pub(super) fn new(
         names: &[&str],
         origin: String,
@@ -91,6 +67,10 @@ impl Header {
                 while given.contains(&*name) {
                     name.push('_');
                 }
+            } else if let Some(field) = types.field_for(original)
+                && only_similar(&field, names.iter().copied()) == Some(original)
+            {
+                name = field;
             }
 
             let cell_type = types.column_type(&name);
@@ -99,13 +79,13 @@ impl Header {
                 name,
                 cell_type,
                 is_optional: is_unnamed && !is_declared,
-                is_renamed,
             });
         }
 
         let find = |field: &str| {
             let names: Vec<&str> = columns.iter().map(|column| &*column.name).collect();
-            let position = names.iter().position(|name| *name == field);
+            let meant = only_similar(field, names.iter().copied()).unwrap_or(field);
+            let position = names.iter().position(|name| *name == meant);
             position.with_context(|| {
                 let all = excerpt(names.join(", "));
                 format!(
@@ -118,19 +98,17 @@ impl Header {
             key_column: key_field.map(find).transpose()?,
             origin,
             columns,
-            has_warned_of_names: false,
-            has_warned_of_short_row: false,
+            named_width: names
+                .iter()
+                .rposition(|name| !name.is_empty())
+                .map_or(0, |at| at + 1),
         })
     }
 
-    /// Queues a row. `used_columns` has the unnamed columns in which a value was found.
-    pub(super) fn push_record(
-        &mut self,
-        stream: &mut Stream,
-        cells: &StringRecord,
-        line: u64,
-        used_columns: &mut HashSet<usize>,
-    ) -> anyhow::Result<()> {
+    /// Rejects a row whose length shows that it is misread. Some programs leave out the empty cells
+    /// at the end of a row, so a short row alone does not.
+    fn check_width(&self, row: &Row) -> anyhow::Result<()> {
+        let Row { line, cells, .. } = row;
         let origin = &self.origin;
         let width = cells.len();
         let expected = self.columns.len();
@@ -141,7 +119,35 @@ impl Header {
             );
         }
 
-        let mut value = Vec::with_capacity(2 * cells.as_slice().len() + 16 * expected);
+        let named = self.named_width;
+        if width < named && !row.has_line_end {
+            bail!(
+                "line {line} has only {width} of {named} columns and no line end, so the input \
+                 seems to be cut off; if it is complete, add a line end"
+            );
+        }
+        // This is a footer, the rest of a cell with a line break, or a row with another separator.
+        if width == 1 && named > 2 && !is_number(&cells[0]) {
+            bail!(
+                "line {line} has only 1 of {named} columns: '{}'; add its separators, remove \
+                 it, or skip a preamble with --header-line",
+                excerpt(&cells[0])
+            );
+        }
+        Ok(())
+    }
+
+    /// Queues a row. `used_columns` has the unnamed columns in which a value was found.
+    pub(super) fn push_record(
+        &self,
+        stream: &mut Stream,
+        row: &Row,
+        used_columns: &mut HashSet<usize>,
+    ) -> anyhow::Result<()> {
+        self.check_width(row)?;
+        let (line, cells) = (row.line, &row.cells);
+
+        let mut value = Vec::with_capacity(2 * cells.as_slice().len() + 16 * self.columns.len());
         value.push(b'{');
         for (at, column) in self.columns.iter().enumerate() {
             let cell = cells.get(at).unwrap_or_default();
@@ -151,21 +157,11 @@ impl Header {
                 }
                 used_columns.insert(at);
             }
-            column.cell_type.write_field(&column.name, cell, &mut value);
 
-            if column.is_renamed && !std::mem::replace(&mut self.has_warned_of_names, true) {
-                stream.push(Item::Warning(format!(
-                    "columns without a unique name are named by their position, as in '{}'; \
-                     --columns sets other names",
-                    excerpt(&column.name)
-                )));
+            if let Some(doubt) = column.cell_type.misread_time(cell) {
+                bail!("line {line}, column '{}': {doubt}", excerpt(&column.name));
             }
-            if at >= width && !std::mem::replace(&mut self.has_warned_of_short_row, true) {
-                stream.push(Item::Warning(format!(
-                    "line {line} has only {width} of {expected} columns; the cells that are \
-                     missing at the end of a row are read as empty"
-                )));
-            }
+            column.cell_type.write_field(&column.name, cell, &mut value);
         }
         value.pop_if(|last| *last == b',');
         value.push(b'}');

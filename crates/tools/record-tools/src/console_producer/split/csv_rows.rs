@@ -8,12 +8,13 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
-use csv::{ByteRecord, Reader, ReaderBuilder, StringRecord};
+use csv::{ByteRecord, Reader, ReaderBuilder};
 use ottla_schema::Schema;
 use ottla_wire::common::text;
 use parking_lot::Mutex;
 
-use super::csv_header::{Header, filled_cells, likely_header, looks_like_data};
+use super::csv_header::{Header, looks_like_data};
+use super::csv_preamble::{self, Row};
 use super::csv_separator::{self, UNIT_SEPARATOR};
 use super::stream::{Item, Stream};
 use crate::console_producer::input::reject_nul;
@@ -69,77 +70,85 @@ pub(super) fn split(
         possible_title: None,
     };
 
-    let mut cells = StringRecord::new();
-    let Some(line) = rows.next(&mut cells)? else {
+    let mut row = Row::default();
+    if !rows.next(&mut row)? {
         if let Some(line) = settings.header_line {
             bail!("the input ends before --header-line {line}");
         }
         return Ok(());
-    };
+    }
+    let line = row.line;
     let is_header_assumed = settings.header_line.is_none() && settings.columns.is_none();
     rows.is_past_header = true;
     rows.possible_title = (is_header_assumed && named_separator.is_none()).then_some(line);
 
-    let first_row = cells.clone();
-    let mut names: Vec<&str> = first_row.iter().collect();
+    let first_row = row.clone();
+    let mut names: Vec<&str> = first_row.cells.iter().collect();
     let mut origin = format!("the header on line {line}");
     let mut has_header = true;
+    // A header that has the key's column is confirmed by it.
+    let is_header_doubtful = is_header_assumed && key_field.is_none();
     if let Some(columns) = &settings.columns {
         names = columns.split(',').map(str::trim).collect();
         origin = "--columns".to_owned();
-        has_header = settings.header_line.is_some() || first_row == names;
-    } else if is_header_assumed && key_field.is_none() && looks_like_data(&cells) {
+        has_header = settings.header_line.is_some() || first_row.cells == names;
+    } else if is_header_doubtful && looks_like_data(&row.cells) {
         bail!(
             "line {line} looks like data, not column names; name the columns with --columns, or \
              add --header-line {line} if it is the header"
         );
     }
 
-    let mut header = Header::new(&names, origin, key_field, schema)?;
+    let header = Header::new(&names, origin, key_field, schema)?;
     let used_columns = &mut settings.used_columns.lock();
     if !has_header {
-        header.push_record(rows.reader.get_mut(), &cells, line, used_columns)?;
+        header.push_record(rows.reader.get_mut(), &row, used_columns)?;
     }
 
     // A spreadsheet pads its title to the width of the table.
-    let has_one_name = is_header_assumed && key_field.is_none() && filled_cells(&first_row) == 1;
-    let header_line = line;
-    let mut first_rows = is_header_assumed.then(|| vec![(line, first_row.clone())]);
-    // Only the last row can be a row of totals, so each row overwrites this.
-    let mut totals_line = None;
+    let has_one_name = is_header_doubtful && first_row.filled_cells() == 1;
+    let mut first_rows = is_header_doubtful.then(|| vec![first_row.clone()]);
 
-    while let Some(line) = rows.next(&mut cells)? {
-        if has_one_name && filled_cells(&cells) > 1 {
-            return Err(title_error(header_line, line));
+    while rows.next(&mut row)? {
+        let stream = &mut **rows.reader.get_mut();
+        if has_one_name && row.filled_cells() > 1 {
+            return Err(title_error(stream, first_row.line, row.line));
         }
 
-        if let Some(first_rows) = &mut first_rows {
-            first_rows.push((line, cells.clone()));
-        }
-        if let Some(first_rows) = first_rows.take_if(|first| first.len() > PREAMBLE_ROWS) {
-            rows.warn_of_preamble(&first_rows);
+        if has_header && row.cells.len() > 1 && row.cells == first_row.cells {
+            let notice = format!("skipped the repeated header on line {}", row.line);
+            stream.push(Item::Warning(notice));
+        } else if let Err(error) = header.push_record(stream, &row, used_columns) {
+            // A table that is wider than its preamble fails here.
+            if first_rows.is_some() && first_row.is_label() {
+                stream.discard_queued();
+            }
+            return Err(error);
         }
 
-        totals_line = ["total", "totals", "grand total", "sum"]
-            .iter()
-            .any(|word| cells[0].eq_ignore_ascii_case(word))
-            .then_some(line);
-
-        if has_header && cells.len() > 1 && cells == first_row {
-            let warning = format!("skipped the repeated header on line {line}");
-            rows.push(Item::Warning(warning));
-        } else {
-            header.push_record(rows.reader.get_mut(), &cells, line, used_columns)?;
+        // A read passes the queued records on, so the rows are judged before each one.
+        if let Some(seen) = &mut first_rows {
+            seen.push(row.clone());
+            if seen.len() > PREAMBLE_ROWS || !stream.has_whole_line() {
+                reject_preamble(stream, seen)?;
+            }
         }
+        first_rows.take_if(|seen| seen.len() > PREAMBLE_ROWS);
     }
+    reject_preamble(rows.reader.get_mut(), &first_rows.unwrap_or_default())
+}
 
-    rows.warn_of_preamble(&first_rows.unwrap_or_default());
-    if let Some(line) = totals_line {
-        rows.push(Item::Warning(format!(
-            "line {line} looks like a row of totals, and is sent as a record too"
-        )));
-    }
-    Ok(())
+fn reject_preamble(stream: &mut Stream, first_rows: &[Row]) -> anyhow::Result<()> {
+    let Some(line) = csv_preamble::header_below(first_rows) else {
+        return Ok(());
+    };
+
+    stream.discard_queued();
+    let first = first_rows[0].line;
+    bail!(
+        "line {first} looks like a preamble, and line {line} like the header; add --header-line \
+         {line}, or --header-line {first} if that is the header"
+    )
 }
 
 /// Skips Excel's `sep=` line, PowerShell's `#TYPE` line and the lines before `header_line`. Returns
@@ -149,6 +158,10 @@ fn skip_to_table(stream: &mut Stream, header_line: Option<u64>) -> anyhow::Resul
     // The magic numbers of ZIP (`.xlsx`) and of OLE (`.xls`).
     if let [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] = stream.pending() {
         bail!("the input is a workbook or ZIP archive; save the sheet as CSV");
+    }
+
+    if stream.pending().starts_with(b"```") {
+        bail!("the input is a Markdown code block; remove the lines with ```");
     }
 
     if header_line.is_none() && stream.pending().starts_with(b"#TYPE ") {
@@ -165,7 +178,12 @@ fn skip_to_table(stream: &mut Stream, header_line: Option<u64>) -> anyhow::Resul
     Ok(declared)
 }
 
-fn title_error(first_line: u64, line: u64) -> anyhow::Error {
+fn title_error(stream: &mut Stream, first_line: u64, line: u64) -> anyhow::Error {
+    // A file of one column may have failed far below its first rows, which were then right.
+    if line <= first_line + PREAMBLE_ROWS as u64 {
+        stream.discard_queued();
+    }
+
     anyhow::anyhow!(
         "cannot tell whether line {first_line} is a title or the header, because line {line} has \
          other columns; set the header's line with --header-line, or quote a cell that contains \
@@ -184,27 +202,15 @@ struct Rows<'a> {
 }
 
 impl Rows<'_> {
-    fn push(&mut self, item: Item) {
-        self.reader.get_mut().push(item);
-    }
+    /// Reads the next row that is not blank. Returns false at the end of the input.
+    fn next(&mut self, row: &mut Row) -> anyhow::Result<bool> {
+        let next_line = self.reader.get_ref().line;
+        let cells = &mut row.cells;
 
-    /// Warns if one of the first rows, which start with the header, looks more like a header.
-    fn warn_of_preamble(&mut self, first_rows: &[(u64, StringRecord)]) {
-        if let Some(line) = likely_header(first_rows) {
-            self.push(Item::Warning(format!(
-                "line {line} looks like column names, but line {} is used as the header; if that \
-                 is a preamble, add --header-line {line}",
-                first_rows[0].0
-            )));
-        }
-    }
-
-    /// Reads the next non-blank row and returns its starting line number.
-    fn next(&mut self, cells: &mut StringRecord) -> anyhow::Result<Option<u64>> {
         loop {
             let start = self.reader.position().byte();
             if !self.reader.read_byte_record(&mut self.parsed)? {
-                return Ok(None);
+                return Ok(false);
             }
 
             let length = usize::try_from(self.reader.position().byte() - start)?;
@@ -223,7 +229,7 @@ impl Rows<'_> {
                 if self.parsed.len() > 1 {
                     self.possible_title = None;
                 } else if !csv_separator::in_row(stream, 0)?.0.is_empty() {
-                    return Err(title_error(first_line, line));
+                    return Err(title_error(stream, first_line, line));
                 }
             }
 
@@ -263,9 +269,12 @@ impl Rows<'_> {
                 cells.push_field(kept);
             }
 
+            row.has_line_end = matches!(stream.pending()[..length], [.., b'\r' | b'\n']);
             stream.consume(length);
             if !is_blank {
-                return Ok(Some(line));
+                row.line = line;
+                row.follows_blank_line = line > next_line;
+                return Ok(true);
             }
         }
     }

@@ -2,6 +2,7 @@
 //! or by CSV row. The parsers block, so they run on their own thread.
 
 mod csv_header;
+mod csv_preamble;
 mod csv_rows;
 mod csv_separator;
 mod csv_types;

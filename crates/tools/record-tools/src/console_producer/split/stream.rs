@@ -133,6 +133,16 @@ impl Stream {
         }
     }
 
+    /// Drops the records that were queued since the last read, which turned out to be misread.
+    pub(super) fn discard_queued(&mut self) {
+        self.batch.clear();
+    }
+
+    /// Returns whether the next line with text can be parsed without another read.
+    pub(super) fn has_whole_line(&self) -> bool {
+        memchr::memchr2(b'\r', b'\n', self.pending().trim_ascii_start()).is_some()
+    }
+
     pub(super) fn flush(&mut self) {
         self.batch_bytes = 0;
         if !self.batch.is_empty() {
