@@ -28,13 +28,15 @@ pub fn path(name: &str) -> PathBuf {
     path
 }
 
-/// Returns a command without stdin, isolated from the user's profiles, credentials and settings.
+/// Returns a command without stdin, isolated from the user's profiles, credentials, settings and
+/// time zone.
 pub fn program(name: &str) -> Command {
     crate::watchdog::watch();
     let mut command = Command::new(path(name));
     command
         .stdin(Stdio::null())
-        .env("XDG_CONFIG_HOME", "/nonexistent");
+        .env("XDG_CONFIG_HOME", "/nonexistent")
+        .env("TZ", "UTC0");
     for (name, _) in env::vars_os() {
         let text = name.to_string_lossy();
         let is_setting = ["AWS_", "OAUTH_", "KAFKA_", "CLICOLOR", "NO_COLOR"]

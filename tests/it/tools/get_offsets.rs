@@ -91,6 +91,6 @@ async fn missing_items_are_reported_and_the_rest_is_shown() {
          exit code 1\n\
          $ kafka-get-offsets --topic orders --time 1769848200\n\
          ! kafka-get-offsets: 1769848200 looks like seconds, but a number counts milliseconds \
-         since 1970; did you mean 1769848200000 (2026-01-31T08:30:00Z)?\n"
+         since 1970; did you mean 1769848200000 (2026-01-31T08:30:00+00:00)?\n"
     );
 }

@@ -54,7 +54,7 @@ async fn an_ambiguous_time_is_rejected() {
         for (time, meant) in [
             ("-2h ago", "did you mean -2h"),
             ("--2h", "did you mean -2h"),
-            ("+2h", "did you mean -2h"),
+            ("+2h ago", "did you mean -2h"),
             ("1769848200", "looks like seconds"),
             ("1769848200000000", "looks like microseconds"),
             ("1769848200000000000", "looks like nanoseconds"),
@@ -149,7 +149,7 @@ async fn an_ambiguous_time_is_rejected() {
     .await;
     assert!(
         read.contains(
-            "\n-1h\n-1m\n! kafka-console-consumer: reading from 2001-01-01T13:58:00Z, local time "
+            "\n-1h\n-1m\n! kafka-console-consumer: reading from 2001-01-01T13:58:00+00:00"
         ),
         "{read}"
     );

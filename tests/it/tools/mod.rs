@@ -87,6 +87,7 @@ mod streams_groups;
 mod suggested_commands;
 mod terminal;
 mod test_data;
+mod time_zones;
 mod topic_policy;
 mod topic_safeguards;
 mod topics;

@@ -81,8 +81,8 @@ fn command() -> Command {
     .long_help(
         "Offset to look up: latest (-1), earliest (-2), max-timestamp (-3), earliest-local (-4), \
          latest-tiered (-5) or earliest-pending-upload (-6). A time selects the first record at or \
-         after it: -2h, 2026-01-31, 2026-01-31T08:30:00 (UTC unless it has an offset), 09:00 or \
-         yesterday (local), or Unix milliseconds [default: latest]",
+         after it: -2h, 2026-01-31, 2026-01-31T08:30:00, 09:00 or yesterday, which are local \
+         without an offset, or Unix milliseconds [default: latest]",
     )])
     .after_help(
         "Examples:\n  \
@@ -209,10 +209,7 @@ fn offset_spec(session: &mut Session, asked: &str) -> anyhow::Result<OffsetSpec>
         Usage(format!("--time: {error}; or one of {words}"))
     })?;
     if !session.quiet() {
-        session.warn(format_args!(
-            "offsets since {}",
-            time::utc_and_local_text(moment)
-        ));
+        session.warn(format_args!("offsets since {}", time::local_text(moment)));
     }
 
     Ok(OffsetSpec::Timestamp(moment.max(0)))

@@ -2,17 +2,20 @@
 //!
 //! Kafka's own forms are `2026-01-31T08:30:00.000` with or without an offset (`Utils.getDateTime`),
 //! and ISO 8601 durations (`java.time.Duration.parse`). Beyond Kafka: shorter forms of RFC 3339, a
-//! date alone, `now`, `-2h`, `2h ago`, `09:00`, `yesterday 09:00`, and milliseconds since 1970.
+//! date alone, `now`, `-2h`, `2h ago`, `+3s`, `09:00`, `yesterday 09:00`, and milliseconds since
+//! 1970.
 //!
-//! A date without an offset is in UTC, as in Kafka. A time of day or a day's name is in the zone in
-//! which the command prints its times, because that is the clock that the user reads it from.
+//! A time without an offset is local, like the times that the tools print. Only a date in Kafka's
+//! `--to-datetime` is in UTC.
 //!
 //! Invariant: ambiguous input is rejected, and the error says what was probably meant. Every option
-//! that deletes or moves by time reads its value with [`parse_past_time`] or [`parse_time_ago`].
+//! that deletes or moves by time reads its value with [`parse_past_time`], [`parse_to_datetime`] or
+//! [`parse_time_ago`].
 
-use jiff::civil::{Date, DateTime};
-use jiff::tz::{Offset, TimeZone};
-use jiff::{Timestamp, ZonedDateTime};
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::fmt::temporal::Pieces;
+use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 use ottla_wire::common::duration;
 
 /// The tolerance for timestamps in the future, to allow for clock skew.
@@ -40,17 +43,12 @@ pub fn kafka_datetime(text: &str) -> Result<i64, String> {
     if !time.contains('.') {
         return Err(unparseable());
     }
-    parse_rfc3339(&zoned, TimeZone::UTC).ok_or_else(unparseable)
+    parse_instant(&zoned).ok_or_else(unparseable)
 }
 
 /// Parses a human-friendly time into epoch milliseconds. "now" and "-2h" are relative to `now_ms`.
 pub fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
     parse_time_in(text, now_ms, TimeZone::system)
-}
-
-/// Like [`parse_time`], for a command that prints its times in UTC.
-pub fn parse_utc_time(text: &str, now_ms: i64) -> Result<i64, String> {
-    parse_time_in(text, now_ms, || TimeZone::UTC)
 }
 
 /// Calls `zone` only for a time that depends on it.
@@ -65,6 +63,9 @@ fn parse_time_in(text: &str, now_ms: i64, zone: fn() -> TimeZone) -> Result<i64,
     {
         return Ok(now_ms.saturating_sub(ms));
     }
+    if let Some(Ok(ms)) = text.strip_prefix('+').map(duration_ms) {
+        return Ok(now_ms.saturating_add(ms));
+    }
 
     // More than 8 digits means epoch milliseconds rather than a YYYYMMDD date.
     if text.len() > 8 && text.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -74,8 +75,8 @@ fn parse_time_in(text: &str, now_ms: i64, zone: fn() -> TimeZone) -> Result<i64,
         );
     }
 
-    let parsed =
-        parse_rfc3339(text, TimeZone::UTC).or_else(|| parse_clock_time(text, now_ms, zone()));
+    let parsed = parse_date(text, zone)
+        .or_else(|| parse_date(&date_of_clock_time(text, now_ms, &zone())?, zone));
     parsed.ok_or_else(|| match strip_sign(text) {
         length if duration_ms(length).is_err() => {
             format!(
@@ -87,21 +88,37 @@ fn parse_time_in(text: &str, now_ms: i64, zone: fn() -> TimeZone) -> Result<i64,
             format!("'{text}' is a duration, not a time; did you mean -{text}, that long ago?")
         }
         length => format!("'{text}' is not a time; did you mean -{length}, that long ago?"),
-    })
+    })?
 }
 
 /// Like [`parse_time`], for a time up to which records are deleted or skipped. A future time would
 /// select all records, so it is rejected, and the error suggests the flag `everything`.
 pub fn parse_past_time(text: &str, now_ms: i64, everything: &str) -> Result<i64, String> {
-    let ms = parse_time(text, now_ms)?;
+    check_past(parse_time(text, now_ms)?, now_ms, everything)
+}
+
+/// Like [`parse_past_time`], for Kafka's `--to-datetime`, in which a date without an offset is UTC.
+pub fn parse_to_datetime(text: &str, now_ms: i64) -> Result<i64, String> {
+    let in_utc = parse_date(text.trim(), || TimeZone::UTC);
+    let ms = in_utc.unwrap_or_else(|| parse_time(text, now_ms))?;
+    check_past(ms, now_ms, "--to-latest")
+}
+
+/// Adds the local offset to a date that lacks one, so that `--to-datetime` does not read it as UTC.
+pub fn with_local_offset(text: &str) -> Result<String, String> {
+    let date = parse_date(text.trim(), TimeZone::system).transpose()?;
+    Ok(date.map_or_else(|| text.to_owned(), |ms| TimeFormat::Local.text(ms.max(0))))
+}
+
+fn check_past(ms: i64, now_ms: i64, everything: &str) -> Result<i64, String> {
     if ms > now_ms.saturating_add(CLOCK_SKEW_MS) {
-        let then = utc_text(ms);
-        let now = utc_text(now_ms);
+        let then = local_text(ms);
+        let now = local_text(now_ms);
         return Err(format!(
-            "{then} is in the future (it is {now}, and a date without an offset is UTC); to pass \
-             every record, use {everything}"
+            "{then} is in the future (it is {now}); to pass every record, use {everything}"
         ));
     }
+
     // Clamp to 0, because negative ListOffsets timestamps are sentinels (-1 is latest).
     Ok(ms.max(0))
 }
@@ -144,76 +161,81 @@ pub fn wrong_unit_hint(number: &str) -> Option<String> {
     };
     let time = meant
         .parse()
-        .map_or_else(|_| "out of range".to_owned(), utc_text);
+        .map_or_else(|_| "out of range".to_owned(), local_text);
     Some(format!(
         "{number} looks like {unit}, but a number counts milliseconds since 1970; did you mean \
          {meant} ({time})?"
     ))
 }
 
-/// Parses a day's name, a time of day, or both. The defaults are today and midnight.
-fn parse_clock_time(text: &str, now_ms: i64, zone: TimeZone) -> Option<i64> {
+/// Rewrites a day's name, a time of day, or both, with a date. The default day is today.
+fn date_of_clock_time(text: &str, now_ms: i64, zone: &TimeZone) -> Option<String> {
     let text = text.to_ascii_lowercase();
     let named = NAMED_DAYS.iter().find_map(|&(name, days)| {
         let rest = text.strip_prefix(name).or(text.strip_suffix(name))?;
         Some((rest.trim(), days))
     });
-    let (time, days) = match named {
-        Some(("", days)) => ("00:00", days),
-        named => named.unwrap_or((&text, 0)),
-    };
+    let (time, days) = named.unwrap_or((&text, 0));
+
+    let now = zone.to_datetime(Timestamp::from_millisecond(now_ms).ok()?);
+    let date = now.date().checked_add(jiff::Span::new().days(days)).ok()?;
+    if named.is_some() && time.is_empty() {
+        return Some(date.to_string());
+    }
 
     // A number alone could be an offset or a duration as well as an hour.
     let zero = if time.find(':')? == 1 { "0" } else { "" };
-    let now = zone.to_datetime(Timestamp::from_millisecond(now_ms).ok()?);
-    let date = now.date().checked_add(jiff::Span::new().days(days)).ok()?;
-    parse_rfc3339(&format!("{date}T{zero}{time}"), zone)
+    Some(format!("{date}T{zero}{time}"))
 }
 
-/// Parses a date with or without a time of day. Without an offset it is in `zone`.
-fn parse_rfc3339(text: &str, zone: TimeZone) -> Option<i64> {
+/// Parses a date with or without a time of day, or returns `None` for other text. Without an offset
+/// or a zone in brackets, it is in `zone`.
+fn parse_date(text: &str, zone: fn() -> TimeZone) -> Option<Result<i64, String>> {
+    if let Some(ms) = parse_instant(text) {
+        return Some(Ok(ms));
+    }
+
+    let pieces = Pieces::parse(text).ok();
+    let pieces = pieces.filter(|pieces| pieces.offset().is_none())?;
+    let zone = pieces.to_time_zone().ok()?.unwrap_or_else(zone);
+    let Some(time) = pieces.time() else {
+        // Where the clocks change at midnight, this is still the first instant of the day.
+        let start = pieces.date().to_zoned_datetime(zone).ok()?;
+        return Some(Ok(start.timestamp().as_millisecond()));
+    };
+
+    let datetime = pieces.date().to_datetime(time);
+    let candidates = zone.to_ambiguous_timestamp(datetime);
+    let earlier = candidates.earlier().ok()?;
+    let problem = match candidates.offset() {
+        AmbiguousOffset::Unambiguous { .. } => return Some(Ok(earlier.as_millisecond())),
+        AmbiguousOffset::Gap { .. } => "does not exist, because the clocks go forward",
+        AmbiguousOffset::Fold { .. } => "occurs twice, because the clocks go back",
+    };
+
+    let [earlier, later] = [earlier, candidates.later().ok()?].map(|timestamp| {
+        let zoned = timestamp.to_zoned_datetime(zone.clone());
+        zoned.strftime("%Y-%m-%dT%H:%M:%S%.f%:z").to_string()
+    });
+    Some(Err(format!(
+        "{datetime} {problem}; write {earlier} or {later}"
+    )))
+}
+
+/// Parses a date and time with an offset.
+fn parse_instant(text: &str) -> Option<i64> {
     if let Ok(timestamp) = text.parse::<Timestamp>() {
         return Some(timestamp.as_millisecond());
     }
 
-    // The parsers below would ignore a time zone in brackets.
-    if text.contains('[') {
-        return text
-            .parse::<ZonedDateTime>()
-            .ok()
-            .map(|zoned| zoned.timestamp().as_millisecond());
+    // Java also accepts an offset of a single digit, such as +2.
+    let (rest, hours) = text.split_at(text.rfind(['+', '-'])?);
+    if !rest.contains('T') || hours.len() > 3 {
+        return None;
     }
-
-    // Java also accepts an offset that consists only of hours, such as +02.
-    if let Some((rest, hours)) = text.rsplit_once(['+', '-'])
-        && rest.contains('T')
-        && hours.len() <= 2
-        && let (Ok(datetime), Ok(hours)) = (rest.parse::<DateTime>(), hours.parse::<i8>())
-    {
-        let hours = if text[rest.len()..].starts_with('-') {
-            -hours
-        } else {
-            hours
-        };
-        let offset = Offset::from_hours(hours).ok()?;
-        return datetime
-            .to_zoned_datetime(offset.to_time_zone())
-            .ok()
-            .map(|zoned| zoned.timestamp().as_millisecond());
-    }
-
-    let datetime = match text.parse::<DateTime>() {
-        Ok(datetime) => datetime,
-        Err(_) => text
-            .parse::<Date>()
-            .ok()?
-            .to_datetime(jiff::civil::Time::midnight()),
-    };
-
-    datetime
-        .to_zoned_datetime(zone)
-        .ok()
-        .map(|zoned| zoned.timestamp().as_millisecond())
+    let zone = Offset::from_hours(hours.parse().ok()?).ok()?.to_time_zone();
+    let timestamp = zone.to_timestamp(rest.parse().ok()?).ok()?;
+    Some(timestamp.as_millisecond())
 }
 
 /// Parses a duration as `java.time.Duration` does, and returns milliseconds.
@@ -261,11 +283,6 @@ pub fn duration_ms(text: &str) -> Result<i64, String> {
 /// Returns whether the text has the form of a duration, even if [`duration_ms`] rejects it.
 pub fn is_duration(text: &str) -> bool {
     duration::parse(text.trim()).is_some()
-}
-
-/// Formats a time in UTC and local time, so that users can check how their input was parsed.
-pub fn utc_and_local_text(ms: i64) -> String {
-    format!("{}, local time {}", utc_text(ms), local_text(ms))
 }
 
 /// Formats milliseconds since 1970 as RFC 3339 in UTC, without fractions of a second.
@@ -397,11 +414,13 @@ mod tests {
 
     #[test]
     fn parses_short_time_forms() {
+        let parse_time = |text, now_ms| parse_time_in(text, now_ms, || TimeZone::UTC);
         for text in [
             "2026-01-31T08:30:00",
             "2026-01-31T08:30",
             "2026-01-31 08:30",
             "2026-01-31T10:30+02:00",
+            "2026-01-31T06:30-2",
             "1769848200000",
         ] {
             assert_eq!(parse_time(text, 0), Ok(SAMPLE_TIME_MS), "{text}");
@@ -412,6 +431,7 @@ mod tests {
             parse_time("-2h", SAMPLE_TIME_MS),
             Ok(SAMPLE_TIME_MS - 7_200_000)
         );
+        assert_eq!(parse_time("+3s", SAMPLE_TIME_MS), Ok(SAMPLE_TIME_MS + 3000));
         assert_eq!(parse_time("now", SAMPLE_TIME_MS), Ok(SAMPLE_TIME_MS));
         assert!(
             parse_time("soon", SAMPLE_TIME_MS)
@@ -426,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn clock_times_are_local_and_dates_are_utc() {
+    fn times_without_an_offset_are_local() {
         // It is already Monday in Berlin, whose clocks went forward on Sunday morning.
         let now_ms = parse_time("2026-03-29T22:30Z", 0).unwrap();
         let berlin = || TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
@@ -442,8 +462,9 @@ mod tests {
             ("09:00-05:00", "2026-03-30T14:00:00Z"),
             ("Yesterday 9:00", "2026-03-29T07:00:00Z"),
             ("09:00 yesterday", "2026-03-29T07:00:00Z"),
-            ("2026-03-30 09:00", "2026-03-30T09:00:00Z"),
-            ("2026-03-30", "2026-03-30T00:00:00Z"),
+            ("2026-03-30 09:00", "2026-03-30T07:00:00Z"),
+            ("2026-03-30", "2026-03-29T22:00:00Z"),
+            ("2026-10-25T02:30:00+01:00", "2026-10-25T01:30:00Z"),
         ] {
             assert_eq!(parse(text).as_deref(), Ok(meant), "{text}");
         }
@@ -451,11 +472,35 @@ mod tests {
             assert!(parse(text).is_err(), "{text}");
         }
 
-        assert_eq!(
-            parse_utc_time("09:00", now_ms).map(utc_text).as_deref(),
-            Ok("2026-03-29T09:00:00Z")
-        );
+        for (text, cure) in [
+            (
+                "yesterday 02:30",
+                "forward; write 2026-03-29T01:30:00+01:00 or 2026-03-29T03:30:00+02:00",
+            ),
+            (
+                "2026-10-25T02:30",
+                "back; write 2026-10-25T02:30:00+02:00 or 2026-10-25T02:30:00+01:00",
+            ),
+        ] {
+            let error = parse(text).unwrap_err();
+            assert!(error.ends_with(cure), "{error}");
+        }
         assert!(parse_past_time("tomorrow", now_ms, "--all").is_err());
+    }
+
+    #[test]
+    fn a_day_starts_even_if_the_clocks_change_at_midnight() {
+        let havana = || TimeZone::posix("CST5CDT,M3.2.0/0,M11.1.0/1").unwrap();
+        let now_ms = parse_time("2026-03-08T20:00Z", 0).unwrap();
+
+        for (text, meant) in [
+            ("2026-03-08", "2026-03-08T05:00:00Z"),
+            ("today", "2026-03-08T05:00:00Z"),
+            ("2026-11-01", "2026-11-01T04:00:00Z"),
+        ] {
+            let parsed = parse_time_in(text, now_ms, havana).map(utc_text);
+            assert_eq!(parsed.as_deref(), Ok(meant), "{text}");
+        }
     }
 
     #[test]
@@ -492,12 +537,8 @@ mod tests {
 
         // The string depends on the local time zone, so compare the parsed instant.
         assert_eq!(
-            text("local")
-                .unwrap()
-                .parse::<Timestamp>()
-                .unwrap()
-                .as_millisecond(),
-            SAMPLE_TIME_MS + 7
+            parse_time(&text("local").unwrap(), 0),
+            Ok(SAMPLE_TIME_MS + 7)
         );
     }
 }

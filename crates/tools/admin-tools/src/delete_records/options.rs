@@ -171,7 +171,7 @@ fn parse_records(session: &mut Session, options: &Options) -> anyhow::Result<Rec
         if !session.quiet() {
             session.warn(format_args!(
                 "selecting records older than {}",
-                time::utc_and_local_text(moment)
+                time::local_text(moment)
             ));
         }
         Cutoff::Time(moment)

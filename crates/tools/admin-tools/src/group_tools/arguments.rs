@@ -496,13 +496,9 @@ pub(crate) fn parse_target(
             ResetTarget::Since(time::kafka_datetime(text()?).map_err(Failure::new)?)
         }
         "to-datetime" => {
-            let moment =
-                time::parse_past_time(text()?, now_ms, "--to-latest").map_err(Failure::new)?;
+            let moment = time::parse_to_datetime(text()?, now_ms).map_err(Failure::new)?;
             if !session.quiet() {
-                session.warn(format_args!(
-                    "resetting to {}",
-                    time::utc_and_local_text(moment)
-                ));
+                session.warn(format_args!("resetting to {}", time::local_text(moment)));
             }
             ResetTarget::Since(moment)
         }

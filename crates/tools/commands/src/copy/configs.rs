@@ -154,7 +154,7 @@ pub(super) fn find_cleanup_risks(
     {
         let what = format!(
             "the target's retention.ms={limit} will delete the oldest records, from {}",
-            time::utc_text(oldest)
+            time::local_text(oldest)
         );
         found.push(CleanupRisk {
             kind: CleanupKind::Retention,

@@ -57,7 +57,7 @@ pub(crate) fn command() -> Command {
         )
         .long_help(
             "Start each partition at its first record at or after this time. Accepts RFC 3339 \
-             (2026-01-31T08:30:00Z), a date (UTC), a local time (09:00, yesterday), Unix \
+             (2026-01-31T08:30:00Z), a local time (2026-01-31, 09:00, yesterday), Unix \
              milliseconds, a relative time (-2h, -7d) or now",
         ),
         value(
@@ -401,8 +401,8 @@ fn time_range(from: Option<i64>, to: Option<i64>) -> Result<Period, Usage> {
     match (from, to) {
         (Some(from), Some(to)) if from > to => Err(Usage(format!(
             "--from {} is after --to {}; swap them",
-            time::utc_text(from),
-            time::utc_text(to)
+            time::local_text(from),
+            time::local_text(to)
         ))),
         (from, to) => Ok(Period { from, to }),
     }

@@ -7,7 +7,7 @@ use indicatif::{HumanBytes, HumanCount};
 use ottla_cli::args::join_names;
 use ottla_cli::output::{Format, Tone, paint, printable, wrap_words};
 use ottla_cli::session::Session;
-use ottla_cli::time::utc_text;
+use ottla_cli::time::local_text;
 use ottla_operations::configs::values::Configs;
 use ottla_record_tools::relay::{CopyProgress, GroupOffsets, Period};
 use ottla_wire::common::errors::{pluralize, pluralize_with_commas};
@@ -65,7 +65,10 @@ impl Plan {
     }
 
     fn times(&self) -> String {
-        match (self.period.from.map(utc_text), self.period.to.map(utc_text)) {
+        match (
+            self.period.from.map(local_text),
+            self.period.to.map(local_text),
+        ) {
             (None, None) => String::new(),
             (Some(from), None) => {
                 format!("each partition from its first record at or after {from}")

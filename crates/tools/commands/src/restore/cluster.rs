@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use ottla_admin_tools::storage::scram;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::session::Session;
-use ottla_cli::time::utc_text;
+use ottla_cli::time::local_text;
 use ottla_log::metadata::config::formatting;
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_tiered_storage::backup::Store;
@@ -305,7 +305,7 @@ fn check_retention(asked: &Request<'_>, plan: &RestorePlan, target: &Target) -> 
 
 fn confirmation_prompt(plan: &RestorePlan) -> String {
     let old = &plan.old_cluster_id;
-    let time = utc_text(plan.metadata.time_ms);
+    let time = local_text(plan.metadata.time_ms);
     let owner = plan.old_owner.as_ref().unwrap_or(old);
     let without = match plan.unknown_topics.len() {
         0 => String::new(),

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use ottla_cli::exit::Exit;
 use ottla_cli::output::{Format, Table, TableCell, number, print_json, printable, text};
 use ottla_cli::session::Session;
-use ottla_cli::time::utc_text;
+use ottla_cli::time::local_text;
 use ottla_tiered_storage::backup::cluster::Backup;
 use ottla_tiered_storage::backup::groups::RewoundOffset;
 use ottla_tiered_storage::backup::partial_txns::PartialTxn;
@@ -224,7 +224,7 @@ impl<'a> Report<'a> {
         let partitions = pluralize(self.partitions.len(), "partition");
         let groups = pluralize(self.groups.len(), "group");
         let cluster = printable(self.old_cluster_id);
-        let time = utc_text(self.time_ms);
+        let time = local_text(self.time_ms);
         writeln!(
             session.out,
             "\n{verb} {partitions} and {groups} of the cluster {cluster}, last backed up at {time}."

@@ -7,7 +7,7 @@ use anyhow::Context;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::propagation::{CommittedChanges, ExpectedTopic};
 use ottla_cli::session::Session;
-use ottla_cli::time::utc_text;
+use ottla_cli::time::local_text;
 use ottla_client_core::admin::{Admin, NewTopic, OffsetAndMetadata};
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::cluster::{Backup, DeletedTopic};
@@ -193,7 +193,7 @@ fn find_deleted_topic<'a>(
             "{} ({}, deleted {})",
             topic.name,
             topic.id,
-            utc_text(topic.deleted_ms)
+            local_text(topic.deleted_ms)
         )
     };
 

@@ -75,7 +75,7 @@ pub(super) const RESET: ShortCommand = ShortCommand {
             value(
                 "from",
                 "TIME",
-                "Read again from this time, such as -2h; the same as --to-datetime",
+                "Read again from this local time, such as -2h or 2026-01-31T08:30",
             )
             .help_heading("Reset offsets"),
             optional_value(
@@ -115,6 +115,7 @@ pub(super) const RESET: ShortCommand = ShortCommand {
             args.add("partition", partitions);
         }
         for time in args.take("from") {
+            let time = ottla_cli::time::with_local_offset(&time).map_err(Usage)?;
             args.add("to-datetime", time);
         }
 

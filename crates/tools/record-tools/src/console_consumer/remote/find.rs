@@ -160,7 +160,7 @@ fn require_unique_topic_id(topic_segments: &[ListedSegment]) -> Result<(), Failu
 
     let ids: Vec<String> = last_upload_ms
         .iter()
-        .map(|(id, latest)| format!("{id} (last upload {})", time::utc_text(*latest)))
+        .map(|(id, latest)| format!("{id} (last upload {})", time::local_text(*latest)))
         .collect();
     let message = format!(
         "the topic '{}' was created {} times, with the ids {}",
