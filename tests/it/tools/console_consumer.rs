@@ -618,7 +618,7 @@ async fn a_partition_without_a_leader_keeps_nobody_from_reading_the_others() {
         let counted = "! Processed a total of 1 messages";
         let transcript: String = transcript
             .split_inclusive('\n')
-            .filter(|line| !line.contains(", local time "))
+            .filter(|line| !line.contains(": reading "))
             .collect();
         assert_eq!(
             transcript,

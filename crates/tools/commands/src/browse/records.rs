@@ -247,9 +247,7 @@ impl Records {
                 Origin::Newest
             }
             _ if text.is_empty() => return Ok(ViewRequest::Nothing),
-            PromptKind::Time => {
-                Origin::Time(time::parse_utc_time(text, SystemClock::new().now_ms())?)
-            }
+            PromptKind::Time => Origin::Time(time::parse_time(text, SystemClock::new().now_ms())?),
             PromptKind::Offset => {
                 let selected = self
                     .window

@@ -610,7 +610,7 @@ fn announce_time_range(
         if let Some(timestamp) = timestamp
             && !session.quiet()
         {
-            let text = time::utc_and_local_text(timestamp);
+            let text = time::local_text(timestamp);
             session.warn(format_args!("reading {word} {text}"));
         }
     }
