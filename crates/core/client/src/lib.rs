@@ -67,10 +67,10 @@ pub use compacted::{CompactedTopic, ReadError, ReadPosition};
 pub use config::bootstrap::{host_and_port, with_default_port};
 pub use config::choices::properties;
 pub use config::connect_to::{CONNECT_TO, CONNECT_TO_OVERRIDES};
-pub use config::is_property_of;
 pub use config::logging::{
     IGNORED_KEYS_WARNING, UNKNOWN_KEYS_WARNING, disable_config_logging, log_config_warnings,
 };
+pub use config::{Source as PropertySource, is_property_of};
 pub use conn::login::prefetch_credentials;
 pub use consumer::aborted::{AbortedFilter, control_type};
 pub use consumer::observer::observe_fetches;

@@ -560,6 +560,12 @@ impl ClientConfig {
             .map_or(Source::Default, |(_, source)| *source)
     }
 
+    /// Discards the value that a key was given, and makes `text` its default.
+    pub fn with_default(mut self, key: &str, text: &str) -> Result<ClientConfig, ConfigError> {
+        self.values.remove(key);
+        self.or_default(key, text)
+    }
+
     /// Replaces a default value, so that a tool can have its own default.
     pub fn or_default(mut self, key: &str, text: &str) -> Result<ClientConfig, ConfigError> {
         if !self.is_set(key) {
