@@ -69,7 +69,11 @@ class DistantBroker:
 
         output = done.stdout + done.stderr
         report = f"at {self.round_trip} s, exit code {done.returncode}: {line}\n{output}"
-        assert expected in output and (done.returncode != 0) == expected.endswith("does not exist"), report
+        if expected.startswith("prints"):
+            assert ";".join(done.stdout.splitlines()) == expected.removeprefix("prints").strip(), report
+        else:
+            assert expected in output, report
+        assert (done.returncode != 0) == expected.endswith("does not exist"), report
         assert "not show it yet" not in output, report
         return done.stdout
 
@@ -104,7 +108,7 @@ def beside_another_member(broker):
         other = broker.suite.start([broker.suite.tool("ottla"), *words.split()], log)
         try:
             wait_for(lambda: "payload" in log.read_text(), "the other member reads", pause=0.1)
-            broker.step(f"ottla {line} => " + ("a total of 1 messages" if partitions == 2 else "nothing to read here"))
+            broker.step(f"ottla {line} --yes => " + ("prints payload" if partitions == 2 else "nothing to read here"))
         finally:
             other.kill()
 

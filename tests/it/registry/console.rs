@@ -261,10 +261,7 @@ async fn a_search_decodes_records_regardless_of_the_output_format() {
     produce_orders(&broker, &registry).await;
     let url = format!("--topic t {ALL} --schema-registry {}", registry.url);
     let read = |rest: &str| run_ok(tool(&broker, &format!("console-consumer {url} {rest}")));
-    assert_eq!(
-        read("--key b --all-partitions").await,
-        "{\"id\":2,\"note\":null}\n"
-    );
+    assert_eq!(read("--key b").await, "{\"id\":2,\"note\":null}\n");
     assert_eq!(
         read("--where .id==9007199254740993 --select [$key,.id-1]").await,
         "[\"a\",9007199254740992]\n"

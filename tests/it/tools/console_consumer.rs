@@ -616,10 +616,6 @@ async fn a_partition_without_a_leader_keeps_nobody_from_reading_the_others() {
             .expect("it ends");
         let notice = "t-1 has no leader (is its broker down?); it is read as soon as there is one";
         let counted = "! Processed a total of 1 messages";
-        let transcript: String = transcript
-            .split_inclusive('\n')
-            .filter(|line| !line.contains(": reading "))
-            .collect();
         assert_eq!(
             transcript,
             format!("$ {line}\nled\n! kafka-console-consumer: {notice}\n{counted}\n")

@@ -128,7 +128,7 @@ async fn latest_prints_the_current_value_of_each_key_within_its_memory_limit() {
 }
 
 #[tokio::test]
-async fn only_printed_records_of_aborted_and_open_transactions_are_reported() {
+async fn only_committed_records_are_read_and_an_open_transaction_is_reported() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     let config = ClientConfig::builder(ClientKind::Producer)
@@ -163,27 +163,25 @@ async fn only_printed_records_of_aborted_and_open_transactions_are_reported() {
         }
     }
 
-    for flags in ["", "-g g", "--tail 10"] {
-        assert_eq!(
-            notices(&broker, flags).await,
-            "the output includes 5 records from aborted transactions and 5 from uncommitted ones"
-        );
-    }
-
-    // With one batch in each fetch, reading stops before the marker.
-    assert_eq!(
-        notices(&broker, "-n 6 -X max.partition.fetch.bytes=1").await,
-        "the output includes 1 record from aborted transactions"
-    );
-
-    for flags in [
-        "-n 1 -X max.partition.fetch.bytes=1",
-        "-n 5",
-        "--filter-value committed",
-        "--isolation-level read_uncommitted",
+    let held_back = "an open transaction holds back the last records of t-0";
+    for (flags, count, notice) in [
+        ("", 5, held_back),
+        ("-g printed", 5, held_back),
+        ("-g printed", 0, held_back),
+        ("--tail 10", 5, held_back),
+        ("-n 5", 5, ""),
+        ("-o ..3", 3, ""),
+        ("--isolation-level read_uncommitted", 15, ""),
+        ("-X isolation.level=read_uncommitted", 15, ""),
     ] {
-        assert_eq!(notices(&broker, flags).await, "", "{flags}");
+        let line = format!("ottla consume t {flags}");
+        let printed = run_ok(call_at(&broker, line.trim_end())).await;
+        assert_eq!(printed.lines().count(), count, "{flags}");
+        assert_eq!(notices(&broker, flags).await, notice, "{flags}");
     }
+
+    let kafkas = "kafka-console-consumer --topic t --from-beginning --exit-at-end";
+    assert_eq!(run_ok(call_at(&broker, kafkas)).await.lines().count(), 15);
 
     assert_eq!(
         run_ok(call_at(&broker, "ottla consume t --latest")).await,
@@ -195,7 +193,9 @@ async fn only_printed_records_of_aborted_and_open_transactions_are_reported() {
 async fn a_group_is_told_of_records_that_were_deleted_unread() {
     let broker = Broker::start();
     produce(&broker, "t", &"x\n".repeat(10)).await;
-    assert_eq!(notices(&broker, "-g slow -n 1").await, "");
+    for group in ["slow", "late"] {
+        assert_eq!(notices(&broker, &format!("-g {group} -n 1")).await, "");
+    }
     run_ok(call_at(
         &broker,
         "kafka-delete-records --topic t --before-offset 8 --yes",
@@ -204,6 +204,10 @@ async fn a_group_is_told_of_records_that_were_deleted_unread() {
     assert_eq!(
         notices(&broker, "-g slow").await,
         "up to 7 records were deleted before this group read them (t-0)"
+    );
+    assert_eq!(
+        run_ok(call_at(&broker, "ottla consume t -g late -o end")).await,
+        "x\nx\n"
     );
     for flags in ["-g slow", "-g new", "-o 50"] {
         assert_eq!(notices(&broker, flags).await, "", "{flags}");
@@ -232,8 +236,7 @@ async fn a_pipe_is_told_of_deleted_records_and_of_nothing_else() {
     .await;
 
     let said = stderr("--group slow", "").await;
-    let notice =
-        "up to 7 records were deleted before this group read them (t-0); skipping to the end";
+    let notice = "up to 7 records were deleted before this group read them (t-0); continuing from";
     assert!(said.contains(notice), "{said}");
 
     for (flags, compat) in [
@@ -265,7 +268,7 @@ async fn empty_output_on_a_terminal_is_explained() {
     produce(&broker, "t", "x\n").await;
     assert_eq!(
         on_terminal(call_at(&broker, "ottla consume t -g g").command, 80, "").await,
-        "x\nProcessed a total of 1 messages\n"
+        "x\n"
     );
 
     screen("").shows(&["reading starts at the end"]).await;

@@ -57,10 +57,14 @@ async fn step(server: &str, line: &str) -> String {
     let (line, expected) = line.split_once(" => ").unwrap_or((line, ""));
     let transcript = command(server, line).transcript().await;
     let (_, output) = transcript.split_once('\n').expect("a command line");
-    assert!(
-        output.contains(expected),
-        "expected '{expected}': {transcript}"
-    );
+    let is_expected = match expected.strip_prefix("prints") {
+        Some(lines) => {
+            let printed = output.lines().filter(|line| !line.starts_with("! "));
+            Vec::from_iter(printed).join(";") == lines.trim()
+        }
+        None => output.contains(expected),
+    };
+    assert!(is_expected, "expected '{expected}': {transcript}");
     assert_eq!(
         output.contains("exit code"),
         expected.ends_with("does not exist"),
@@ -162,12 +166,12 @@ async fn consume_beside_another_member(properties: &'static str) {
             output.as_file().metadata().expect("a file").len() > 0
         })
         .await;
-        step(server, &format!("ottla {line}")).await
+        step(server, &format!("ottla {line} --yes")).await
     };
 
     let (with_share, without_share) = tokio::join!(join("two", 2), join("one", 1));
     assert!(
-        with_share.starts_with("record\n! ") && !with_share.contains("nothing to read"),
+        with_share.starts_with("record\n") && !with_share.contains("nothing to read"),
         "{with_share}"
     );
     assert!(
@@ -240,7 +244,7 @@ async fn consume_with_custom_leader(own_assignment: &'static [u8]) -> String {
     let consuming = tokio::spawn(
         command(
             &broker.address.to_string(),
-            "ottla consume t -g g -X default.api.timeout.ms=8000",
+            "ottla consume t -g g --yes -X default.api.timeout.ms=8000",
         )
         .transcript(),
     );
@@ -351,7 +355,7 @@ async fn common_commands_take_only_these_round_trips() {
         "ottla consume t",
         &[
             &[Metadata],
-            &[ListOffsets, ListOffsets, ApiVersions],
+            &[ListOffsets, ListOffsets, ListOffsets, ApiVersions],
             &[ApiVersions],
             &[Fetch],
         ],
@@ -359,8 +363,10 @@ async fn common_commands_take_only_these_round_trips() {
     .await;
     let connect: &[&[ApiKey]] = &[
         &[Metadata],
-        &[ListOffsets, FindCoordinator, ApiVersions],
-        &[Metadata, ApiVersions, ApiVersions],
+        &[ListOffsets, ListOffsets, FindCoordinator, ApiVersions],
+        &[ConsumerGroupDescribe, ApiVersions],
+        &[DescribeGroups],
+        &[Metadata, ApiVersions],
         &[ApiVersions],
     ];
     let join: &[&[ApiKey]] = &[&[JoinGroup], &[JoinGroup], &[Metadata], &[SyncGroup]];

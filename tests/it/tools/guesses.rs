@@ -143,16 +143,11 @@ async fn an_ambiguous_time_is_rejected() {
 
     let read = call_at(
         &broker,
-        "kafka-console-consumer --topic t --exit-at-end --from 2001-01-01T13:58",
+        "kafka-console-consumer --topic t --exit-at-end --from 2001-01-01T13:58Z",
     )
     .transcript()
     .await;
-    assert!(
-        read.contains(
-            "\n-1h\n-1m\n! kafka-console-consumer: reading from 2001-01-01T13:58:00+00:00"
-        ),
-        "{read}"
-    );
+    assert!(read.contains("\n-1h\n-1m\n! Processed"), "{read}");
     assert!(!read.contains("-3h"), "{read}");
 }
 

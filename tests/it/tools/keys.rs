@@ -66,7 +66,7 @@ async fn tombstones_that_miss_are_reported_with_the_partitioner_that_fits() {
         let arguments = format!("{name} --tombstone --partitioner {name}");
         assert_eq!(stderr(produce(&broker, &arguments, KEYS)).await, "");
         assert_eq!(run_ok(latest()).await, "");
-        assert_eq!(stderr(latest()).await, "Processed a total of 0 messages\n");
+        assert_eq!(stderr(latest()).await, "");
     }
 }
 
@@ -129,7 +129,7 @@ async fn no_partitioner_is_recommended_after_partitions_were_added() {
         said.contains("of 400 sampled keys") && said.contains("no partitioner fits"),
         "{said}"
     );
-    let shown = consume(&broker, "t --all-partitions --verbose --key 7").await;
+    let shown = consume(&broker, "t --verbose --key 7").await;
     assert!(shown.contains("key: 7\nv\n"), "{shown}");
 }
 
@@ -161,10 +161,10 @@ async fn a_key_is_found_whichever_partitioner_placed_it() {
     .await;
 
     for (flags, partitions) in [
-        ("-k a", "034"),
+        ("-k a", "0134"),
         ("-k a --partitioner crc32", "3"),
         ("-k a --partitioner fnv1a", "0"),
-        ("-k a --all-partitions", "0134"),
+        ("-k a -p 1,3", "13"),
         ("--key=", "5"),
     ] {
         let found = consume(&broker, &format!("t --format %p {flags}")).await;

@@ -22,6 +22,7 @@ mod consent;
 mod console_consumer;
 mod console_producer;
 mod console_share_consumer;
+mod consumed_records;
 mod consumer_groups;
 mod consuming;
 mod copy;

@@ -231,7 +231,7 @@ async fn numbers_with_a_schema_are_compared_as_numbers() {
 }
 
 #[tokio::test]
-async fn a_key_is_looked_for_in_its_partition() {
+async fn a_key_is_looked_for_in_all_partitions_unless_a_flag_narrows_them() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic("t", 5);
@@ -267,27 +267,16 @@ async fn a_key_is_looked_for_in_its_partition() {
         );
     }
 
-    let (out, err) = stdout_and_stderr(call_at(
-        &broker,
-        "kafka-console-consumer --from-beginning --exit-at-end --topic t --key eu --partitioner murmur2",
-    ))
-    .await;
-    let place = format!(
-        "reading only t-{}; add --all-partitions",
-        partition_for_key(b"eu", 5)
-    );
-    assert!(out == "home\n" && err.starts_with(&place), "{out}{err}");
-
     let (out, err) = stdout_and_stderr(search("--key us --partitioner murmur2")).await;
     let place = format!(
-        "found no record with the key us in t-{}, ",
+        "found no record with the key us in t-{}; ",
         partition_for_key(b"us", 5)
     );
     assert!(
-        out.is_empty() && err.starts_with(&place) && err.contains("--all-partitions"),
+        out.is_empty() && err.starts_with(&place) && err.contains("omit --partitioner"),
         "{err}"
     );
-    assert_eq!(run_ok(search("--key us --all-partitions")).await, "away\n");
+    assert_eq!(run_ok(search("--key us")).await, "away\n");
     assert_eq!(
         run_ok(search(&format!(
             "--key eu --partition {}",
@@ -297,7 +286,7 @@ async fn a_key_is_looked_for_in_its_partition() {
         "away\n"
     );
     assert!(
-        stdout_and_stderr(search("--key 17 --all-partitions"))
+        stdout_and_stderr(search("--key 17"))
             .await
             .1
             .contains("--key-deserializer long")

@@ -63,7 +63,7 @@ fn consume(dir: &TempDir, options: &str) -> Call {
     ottla(dir, &format!("consume t --format %o%s {options}"))
 }
 
-const COMMITTED: &str = "--isolation-level read_committed";
+const UNCOMMITTED: &str = "--isolation-level read_uncommitted";
 
 async fn bucket(
     layout: Layout,
@@ -157,26 +157,14 @@ fn broker_only_options_and_missing_data_are_rejected() {
 async fn no_aborted_record_is_printed_although_its_marker_is_not_uploaded() {
     let log = Partition::new("ab.2.Aba.A2");
     let (dir, storage) = bucket(Layout::Aiven, &log, &[0..2, 2..5, 5..9]).await;
-    consume(&dir, "")
-        .prints("0a1b2.4.6b7a8.")
-        .says("t-0 has records from aborted transactions");
-
-    for options in [
-        COMMITTED,
-        "--isolation-level read_uncommitted",
-        "--partition 0 --offset 8",
-    ] {
-        let call = consume(&dir, options);
-        assert!(call.is_success && !call.err.contains("aborted"), "{call:?}");
-    }
-
-    consume(&dir, COMMITTED).prints("1b2.4.6b8.");
+    consume(&dir, UNCOMMITTED).prints("0a1b2.4.6b7a8.");
+    consume(&dir, "").prints("1b2.4.6b8.");
     convert_to_aiven_manifests(&storage).await;
-    consume(&dir, COMMITTED)
+    consume(&dir, "")
         .prints("1b2.4.")
         .says("the offsets 6 to 8 of t-0 are left out");
     log.upload(&storage, 9..11).await;
-    consume(&dir, COMMITTED).prints("1b2.4.6b8.");
+    consume(&dir, "").prints("1b2.4.6b8.");
 }
 
 #[tokio::test]
@@ -185,8 +173,8 @@ async fn only_the_history_that_survived_an_unclean_election_is_read() {
     // it.
     let (dir, storage) = bucket(Layout::Aiven, &Partition::new(".a.1------"), &[0..5, 5..10]).await;
     Partition::new(".a./+A+").upload(&storage, 2..6).await;
-    consume(&dir, "").prints("0.1a2.3+5+");
-    consume(&dir, COMMITTED).prints("0.2.3+5+");
+    consume(&dir, UNCOMMITTED).prints("0.1a2.3+5+");
+    consume(&dir, "").prints("0.2.3+5+");
 }
 
 #[tokio::test]
@@ -215,13 +203,13 @@ async fn an_offset_gap_fails_the_command_after_printing_the_rest() {
     )
     .await;
     assert_eq!(
-        consume(&dir, "")
+        consume(&dir, UNCOMMITTED)
             .fails("the offsets 3 to 4 of t-0 are missing")
             .out,
         "0.1a2.5.6.7."
     );
     assert_eq!(
-        consume(&dir, COMMITTED)
+        consume(&dir, "")
             .fails("the offsets 1 to 2 of t-0 are left out")
             .out,
         "0.5.6.7."
@@ -230,7 +218,7 @@ async fn an_offset_gap_fails_the_command_after_printing_the_rest() {
     consume(&dir, &format!("--from {}", TIME + 4)).fails("are missing");
     consume(&dir, "--tail 4").fails("are missing");
     consume(&dir, "--tail 3").prints("5.6.7.");
-    consume(&dir, "-n 3").prints("0.1a2.");
+    consume(&dir, &format!("-n 3 {UNCOMMITTED}")).prints("0.1a2.");
     ottla(&dir, "check").fails("no segment has the offsets 3 to 4");
 }
 

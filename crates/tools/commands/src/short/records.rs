@@ -92,7 +92,7 @@ pub(super) const CONSUME: ShortCommand = ShortCommand {
     operands: &[Operand {
         names: OperandKind::Topic,
         usage: "TOPIC...",
-        help: "Topics to read",
+        help: "Topics to read [default with --peek: the group's topics]",
     }],
     tool: &console_consumer::TOOL,
     action: None,
@@ -102,7 +102,10 @@ pub(super) const CONSUME: ShortCommand = ShortCommand {
                       range such as 100..200. With --group, 'start' and 'end' apply only to \
                       partitions without a committed offset [default: start]";
         [
-            flag("follow", "Wait for new records"),
+            flag("follow", "Wait for new records").long_help(
+                "Wait for new records. With a filter, only matches reset --timeout. With -n, the \
+                 exit code is 1 if fewer records arrive in time",
+            ),
             ottla_cli::args::value(
                 "offset",
                 "OFFSET",
@@ -147,7 +150,7 @@ pub(super) const CONSUME: ShortCommand = ShortCommand {
 
 fn consume(args: &mut ShortArgs) -> Result<(), Usage> {
     args.move_operands_to_flag("topic", "TOPIC")?;
-    args.require(&["topic", "include"], "TOPIC")?;
+    args.require(&["topic", "include", "peek"], "TOPIC")?;
     join_patterns(args);
 
     // Detect `-f TEMPLATE`, which is the format flag in kcat and rpk.
@@ -237,7 +240,7 @@ fn translate_start_offset(args: &mut ShortArgs) -> Result<(), Usage> {
             args.set("from-beginning");
             args.add(property_flag, "auto.offset.reset=earliest");
         }
-        "end" | "latest" | "newest" => args.add(property_flag, "auto.offset.reset=latest"),
+        "end" | "latest" | "newest" => args.add("offset", "latest"),
         _ if offset.contains("..") => args.add("offset", offset),
         _ => match offset.parse::<i64>() {
             Ok(back @ ..0) => args.add("tail", back.unsigned_abs().to_string()),

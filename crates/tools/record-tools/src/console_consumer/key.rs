@@ -76,10 +76,7 @@ impl KeySearch {
 
         let mut notice = format!("found no record with the key {}", shell_word(&self.text));
         if let Some(partitions) = hashed {
-            notice += &format!(
-                " in {partitions}, where its hash puts it; add --all-partitions if it has a \
-                 schema, partitions were added, or a producer chooses them in another way"
-            );
+            notice += &format!(" in {partitions}; omit --partitioner to search all partitions");
         }
         if began_at_end {
             notice += "; only new records were read: add --from-beginning";

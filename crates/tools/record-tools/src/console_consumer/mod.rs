@@ -11,8 +11,8 @@
 //! `printer` filters, decodes and formats each record, and `writer` writes it to standard output.
 //! `outcome` prints the closing messages.
 //!
-//! Invariant: the tool commits only offsets of records that it has written to standard output; the
-//! group reads all other records again. Source: `ConsoleConsumer`.
+//! Invariant: the tool commits only offsets of records that the reader of standard output has
+//! taken; the group reads all other records again. Source: `ConsoleConsumer`.
 
 mod assignment;
 pub(crate) mod client_properties;
@@ -22,13 +22,14 @@ pub mod deserializer;
 pub(crate) mod filter;
 mod format_error;
 pub mod formatter;
-mod in_pipe;
 pub(crate) mod key;
 mod latest;
 pub(crate) mod mode;
 mod options;
 mod outcome;
+mod output_offsets;
 pub(crate) mod partitions;
+mod pipe;
 mod printer;
 pub(crate) mod printing;
 pub(crate) mod progress;
@@ -41,7 +42,6 @@ pub(crate) mod search;
 pub(crate) mod stop;
 mod tail;
 mod terminal_style;
-mod transactions;
 mod unknown_fields;
 mod waiting;
 pub(crate) mod writer;
@@ -58,6 +58,7 @@ use ottla_cli::signals::exit_if_stuck;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client_core::consumer::Consumer;
 use ottla_schema::SchemaType;
+use ottla_sys::streams::OutputPipe;
 
 use mode::Mode;
 use outcome::EndReason;
@@ -118,18 +119,17 @@ pub(crate) fn block_on(
 async fn consume(session: &mut Session, mut request: ConsumerRequest) -> anyhow::Result<Exit> {
     let decoding = request.decoding.take();
     let mut search = std::mem::take(&mut request.search);
-    let request = &request;
 
     let stop = StopSignal::listen()?;
     search.set_interrupt(&stop);
 
     if let Some(bucket) = &request.remote {
-        let printer = Printer::new(session, request, &stop, decoding, search);
-        return Box::pin(remote::consume(session, request, bucket, &stop, printer)).await;
+        let printer = Printer::new(session, &request, &stop, decoding, search);
+        return Box::pin(remote::consume(session, &request, bucket, &stop, printer)).await;
     }
 
-    let end_early =
-        |session: &mut Session, end| report_outcome(session, request.systest_events, 0, end);
+    let systest_events = request.systest_events;
+    let end_early = |session: &mut Session, end| report_outcome(session, systest_events, 0, end);
 
     // A bounded read must not wait for a broker indefinitely.
     let config = &request.config;
@@ -145,6 +145,19 @@ async fn consume(session: &mut Session, mut request: ConsumerRequest) -> anyhow:
         Ok(consumer) => consumer,
         Err(error) => return exit_unreachable(session, request.systest_events, error),
     };
+
+    if request.source == Source::Topics(Vec::new()) {
+        let group = config.string("group.id").unwrap_or_default();
+        let topics = tokio::select! {
+            topics = partitions::topics_of_group(&consumer, group) => topics?,
+            reason = stop.wait() => return end_early(session, EndReason::Stopped(reason)),
+        };
+        if topics.len() > 1 {
+            request.formatter.show_topics();
+        }
+        request.source = Source::Topics(topics);
+    }
+    let request = &request;
 
     let exclude_internal = config.boolean("exclude.internal.topics");
     let finder = PartitionFinder::new(
@@ -186,21 +199,23 @@ async fn consume(session: &mut Session, mut request: ConsumerRequest) -> anyhow:
     }
 
     let _lost_broker_notices = session.report_lost_brokers(consumer.cluster());
-    let mut writer = start_writer(session);
+    let commits = request.by_group() && config.boolean("enable.auto.commit");
+    let pipe = (commits && request.mode.follows_pipe).then(OutputPipe::of_stdout);
+    let mut writer = start_writer(session, pipe.flatten());
     let printer = Printer::new(session, request, &stop, decoding, search);
     let mut reading = ReadLoop::new(request, start, &consumer, &finder, &stop, printer);
     let end = reading.run(session, &mut writer, found).await;
     outcome::end_interrupted_line(session, &end);
 
-    let is_written = tokio::select! {
-        is_written = reading.printer.write_remaining(&mut writer) => is_written,
-        () = stop.wait_for_second_signal() => false,
+    let is_taken = reading.finish_output(session, &mut writer).await;
+    let end = match (end, stop.now()) {
+        (EndReason::Done | EndReason::Idle, reason) if !is_taken => EndReason::Stopped(reason),
+        (end, _) => end,
     };
-    // If stdout was closed, there is no way to know which records were read.
-    if is_written && !matches!(end, EndReason::Stopped(StopReason::HangUp)) {
+    if is_taken && !matches!(end, EndReason::Stopped(StopReason::HangUp)) {
         reading.report_at_end(session, &end).await;
     }
-    let count = reading.finish(session, is_written, &end);
+    let count = reading.finish(session, &end);
 
     let end = close_consumer(session, request, &consumer, &stop, end).await;
     let end = close_output(session, writer, &stop, end).await;
@@ -208,8 +223,11 @@ async fn consume(session: &mut Session, mut request: ConsumerRequest) -> anyhow:
 }
 
 /// Moves standard output to the writer's thread, until [`close_output`] gives it back.
-pub(crate) fn start_writer(session: &mut Session) -> Writer {
-    Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())))
+pub(crate) fn start_writer(session: &mut Session, pipe: Option<OutputPipe>) -> Writer {
+    Writer::start(
+        std::mem::replace(&mut session.out, Box::new(io::sink())),
+        pipe,
+    )
 }
 
 /// Commits the offsets and leaves the group. Returns `end`, unless a second signal interrupts it.

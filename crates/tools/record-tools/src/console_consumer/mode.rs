@@ -24,8 +24,8 @@ pub(crate) struct Mode {
     pub(crate) reports_missing_topics: bool,
     /// `--timeout-ms` is extended by the network's latency until the first records arrive.
     pub(crate) allows_for_latency: bool,
-    /// If the reader of a pipe closes it, the records that may still be in it are not committed.
-    pub(crate) rereads_unread_output: bool,
+    /// A group commits a record when it has left the pipe, and not once it is written.
+    pub(crate) follows_pipe: bool,
 
     // Records.
     /// Formatters accept only the names and properties of Kafka's, and reproduce their quirks.
@@ -58,7 +58,7 @@ impl Mode {
             creates_topics: compat,
             reports_missing_topics: !compat,
             allows_for_latency: !compat,
-            rereads_unread_output: !compat && !session.terminals.stdout,
+            follows_pipe: !compat,
             kafka_formatters: compat,
             discovers_registry: !compat,
             pretty_prints: !compat,

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use clap::{Arg, Command};
 use ottla_cli::args::{self, Options, connection_args, file, flag, value};
-use ottla_cli::connect;
+use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::{select, time};
-use ottla_client_core::{ClientConfig, ClientKind, KeyHash};
+use ottla_client_core::{ClientConfig, ClientKind};
 use ottla_operations::placement::Partitioner;
 use ottla_schema::SchemaType;
 use ottla_wire::common::clock::{Clock, SystemClock};
@@ -25,7 +25,9 @@ use super::mode::Mode;
 use super::partitions::{PartitionChoice, Source};
 use super::printing::parse_output_options;
 use super::ranges::{self, OffsetRange};
-use super::request::{ConsumerRequest, GroupRole, Latest, Remote, StartPosition};
+use super::request::{
+    ConsumerRequest, DEFAULT_CLIENT_ID, GroupRole, Latest, Remote, StartPosition,
+};
 use super::schemas;
 use super::search::{self, Search};
 use crate::partitioner_flag;
@@ -201,25 +203,24 @@ fn source_args() -> Vec<Arg> {
             "Read only these partitions, such as 0,2,5-7",
         ),
         value("key", "KEY", "Print only records with this key").long_help(
-            "Print only records with this key. Reads only the partitions that the Java \
-             client, librdkafka and Sarama would choose, unless --partition or \
-             --all-partitions is given. For binary keys, add --key-deserializer, such as long \
-             or hex",
+            "Print only records with this key. All partitions are searched, unless --partition or \
+             --partitioner narrows the search. For binary keys, add --key-deserializer, such as \
+             long or hex",
         ),
-        partitioner_flag::arg("Search only where this hash puts --key", "all three"),
-        flag("all-partitions", "Search all partitions for --key").long_help(
-            "Search all partitions for --key. Use this if partitions were added, or the \
-             producer has a custom partitioner",
+        partitioner_flag::arg(
+            "Search only where this hash puts --key",
+            "search everywhere",
         ),
         value("group", "GROUP", "Join a consumer group and commit offsets").long_help(
             "Join a consumer group and commit offsets. Resumes from the group's committed \
              offsets and shares the partitions with other members. Without this flag or \
              group.id, all partitions are read and no group is created. To only look at a \
-             group's unread records, add --peek",
+             group's unread records, add --peek. If an application is in the group, 'ottla \
+             consume' needs --yes",
         ),
         flag("peek", "Read from --group's offsets without joining it").long_help(
             "Read from --group's offsets without joining it. Nothing is committed, and the \
-             group's members keep their partitions",
+             group's members keep their partitions. Without a topic, the group's topics are read",
         ),
         value(
             "isolation-level",
@@ -228,7 +229,8 @@ fn source_args() -> Vec<Arg> {
         )
         .long_help(
             "read_committed or read_uncommitted. read_committed excludes records from open and \
-             aborted transactions [default: read_uncommitted, or read_committed with --latest]",
+             aborted transactions [default: read_committed in 'ottla consume' and with --latest, \
+             otherwise read_uncommitted]",
         ),
     ]
 }
@@ -257,12 +259,13 @@ fn range_args() -> Vec<Arg> {
         )
         .long_help(
             "Start at this time, such as -2h or 2026-01-31. Accepts RFC 3339 \
-             (2026-01-31T08:30:00Z), a date in UTC, a local time (09:00, today, 'yesterday \
+             (2026-01-31T08:30:00Z), a local date or time (09:00, today, 'yesterday \
              09:00'), epoch milliseconds, a relative time, or now",
         ),
-        value("to", "TIME", "Stop before this time").long_help(
-            "Stop before this time. If it is in the future, records are printed until then. \
-             Accepts the same formats as --from",
+        value("to", "TIME", "Print only records before this time").long_help(
+            "Print only records before this time. If it is in the future, records are printed \
+             until then. A group stops at the first newer record of each partition. Accepts the \
+             same formats as --from",
         ),
         value("tail", "N", "Start with the last N records").long_help(
             "Start with the last N records. They are chosen by timestamp across all \
@@ -382,7 +385,7 @@ pub(super) fn parse(
     }
 
     let to = options.value("to")?.map(parse_timestamp).transpose()?;
-    announce_time_range(session, start.time(), to)?;
+    check_time_range(start.time(), to)?;
     let timeout_ms: Option<i64> = options.parsed("timeout-ms")?;
     let max_messages: Option<i32> = options.parsed("max-messages")?;
 
@@ -400,7 +403,7 @@ pub(super) fn parse(
     if search.has_selection() {
         formatter.show_selections();
     }
-    if !matches!(&source, Source::Topics(topics) if topics.len() == 1) {
+    if !matches!(&source, Source::Topics(topics) if topics.len() <= 1) {
         formatter.show_topics();
     }
     let [key_deserializer, value_deserializer, _] = formatter.deserializers();
@@ -408,18 +411,16 @@ pub(super) fn parse(
     // Schema-encoded keys start with a schema id, so their bytes vary by schema version.
     let key_has_schema =
         options.has("key-schema") || (confluent_format.is_some() && key_deserializer.is_none());
-    let searches_all_partitions =
-        group == GroupRole::Member || key_has_schema || options.has("all-partitions") || is_latest;
-    let partitions = match (listed, &search.key) {
-        (Some(listed), _) => PartitionChoice::Listed(listed),
-        (None, Some(key)) if !searches_all_partitions => {
-            let hashes = options
-                .last("partitioner")
-                .and_then(Partitioner::named)
-                .map_or(KeyHash::ALL.into(), |partitioner| vec![partitioner.hash]);
-            PartitionChoice::OfKey(key.bytes.clone(), hashes)
+    let partitioner = options
+        .last("partitioner")
+        .and_then(Partitioner::named)
+        .filter(|_| group != GroupRole::Member && !key_has_schema);
+    let partitions = match (listed, &search.key, partitioner) {
+        (Some(listed), ..) => PartitionChoice::Listed(listed),
+        (None, Some(key), Some(partitioner)) => {
+            PartitionChoice::OfKey(key.bytes.clone(), partitioner.hash)
         }
-        (None, _) => PartitionChoice::All,
+        (None, ..) => PartitionChoice::All,
     };
 
     let prints_hints = mode.prints_hints && !session.quiet();
@@ -428,12 +429,13 @@ pub(super) fn parse(
             .iter()
             .any(|flag| options.has(flag));
 
-    Ok(ConsumerRequest {
+    let mut request = ConsumerRequest {
         mode,
         source,
         remote,
         partitions,
         group,
+        refuses_applications: options.is_short() && !options.has("yes"),
         start,
         to: to.filter(|_| !is_latest),
         end_offset: range.and_then(|range| range.end),
@@ -450,6 +452,8 @@ pub(super) fn parse(
         timeout: timeout_ms
             .and_then(|ms| u64::try_from(ms).ok())
             .map(Duration::from_millis),
+        awaits_max_messages: false,
+        awaits_matches: options.is_short() && filter_flag.is_some(),
         skip_errors,
         systest_events: options.has("enable-systest-events"),
         filter,
@@ -457,7 +461,10 @@ pub(super) fn parse(
         decoding,
         formatter,
         config,
-    })
+    };
+    request.awaits_max_messages =
+        options.is_short() && request.max_messages.is_some() && !request.has_fixed_end();
+    Ok(request)
 }
 
 /// The topics, partitions, offsets and keys that the arguments name.
@@ -491,6 +498,7 @@ fn parse_selection(
             let text = "Exactly one of the following arguments is required: [include], [topic]";
             return Err(Usage::new(text).into());
         }
+        (true, None) if options.has("peek") => Source::Topics(Vec::new()),
         (true, None) => {
             // `require` fails first, and may suggest a stray argument as the topic.
             options.require("topic")?;
@@ -522,7 +530,8 @@ fn parse_selection(
     // A range such as `..200` does not say where to start.
     let has_start_offset = offset.is_some() && range.is_none_or(|range| range.start.is_some());
 
-    if offset.is_some() && listed.is_none() && range.is_none() {
+    let needs_partition = offset.is_some() && !starts_at_end(options);
+    if needs_partition && listed.is_none() && range.is_none() {
         return Err(Usage::new("The partition is required when offset is specified.").into());
     }
     if listed.is_some() && matches!(source, Source::Include(_)) {
@@ -560,17 +569,14 @@ fn parse_selection(
             }
         }
     }
-    options.conflict("peek", &["offset"])?;
+    if needs_partition {
+        options.conflict("peek", &["offset"])?;
+    }
 
     // The search.
     let key = options.value("key")?;
-    if options.has("all-partitions") && key.is_none() {
-        let text = "--all-partitions requires --key; all partitions are read by default";
-        return Err(Usage::new(text).into());
-    }
-    options.conflict("all-partitions", &["partition"])?;
     options.require_used_with("partitioner", &["key"])?;
-    options.conflict("partitioner", &["partition", "all-partitions"])?;
+    options.conflict("partitioner", &["partition"])?;
     if options.has("raw-output") && !options.has("select") {
         return Err(Usage::new("--raw-output requires --select").into());
     }
@@ -590,31 +596,21 @@ fn parse_selection(
     })
 }
 
-/// Checks the order of `--from` and `--to`, and tells the user which times they mean.
-fn announce_time_range(
-    session: &mut Session,
-    from: Option<i64>,
-    to: Option<i64>,
-) -> Result<(), Usage> {
-    if let Some((from, to)) = from.zip(to)
-        && from > to
-    {
-        return Err(Usage(format!(
-            "--from {} is after --to {}; swap them",
-            time::utc_text(from),
-            time::utc_text(to)
-        )));
-    }
+/// Returns whether this is `ottla consume -o end`. Unlike `auto.offset.reset=latest`, it does not
+/// skip to the end again after the next record was deleted.
+fn starts_at_end(options: &Options) -> bool {
+    options.is_short() && options.last("offset") == Some("latest")
+}
 
-    for (word, timestamp) in [("from", from), ("until", to)] {
-        if let Some(timestamp) = timestamp
-            && !session.quiet()
-        {
-            let text = time::local_text(timestamp);
-            session.warn(format_args!("reading {word} {text}"));
-        }
+fn check_time_range(from: Option<i64>, to: Option<i64>) -> Result<(), Usage> {
+    match from.zip(to) {
+        Some((from, to)) if from > to => Err(Usage(format!(
+            "--from {} is after --to {}; swap them",
+            time::local_text(from),
+            time::local_text(to)
+        ))),
+        _ => Ok(()),
     }
-    Ok(())
 }
 
 /// Returns the client's configuration, and whether it names a group.
@@ -685,8 +681,8 @@ fn parse_client_config(
             .environment(servers);
     }
 
-    // A file that is shared with a librdkafka program must not stop this tool's commits.
-    builder = builder.flag("enable.auto.offset.store", "true");
+    // A member stores the offsets of the records that its output's reader has taken.
+    builder = builder.flag("enable.auto.offset.store", "false");
     if peeks {
         builder = builder.flag("enable.auto.commit", "false");
     }
@@ -696,16 +692,22 @@ fn parse_client_config(
 
     // This tool's defaults apply to the properties that the user has not set.
     let mut defaults = vec![
-        ("client.id", "console-consumer"),
+        ("client.id", DEFAULT_CLIENT_ID),
         // Larger polls make formatting faster.
         ("max.poll.records", "2000"),
     ];
-    if options.has("latest") {
-        // `--latest` must ignore aborted records, and must not skip to the end after retention.
+    if options.is_short() || options.has("latest") {
         defaults.push(("isolation.level", "read_committed"));
+    }
+    if options.has("latest") {
         defaults.push(("auto.offset.reset", "earliest"));
     }
-    let config = client.build(builder, mode, &defaults)?;
+    let mut config = client.build(builder, mode, &defaults)?;
+    if starts_at_end(options) {
+        config = config
+            .with_default("auto.offset.reset", "latest")
+            .map_err(ConnectError::from)?;
+    }
 
     session.print_config_warnings(config.warnings());
     Ok((config, has_group))

@@ -83,7 +83,7 @@ pub(crate) fn report_outcome(
 
     // If nothing was read, the error message is enough.
     let failed_at_once = matches!(end, EndReason::Failed(_)) && count == 0;
-    if (like_kafka || !failed_at_once) && !session.has_quiet_flag() {
+    if (like_kafka || !failed_at_once) && !session.has_quiet_flag() && !session.is_short() {
         // Standard error may be closed, so an error here is ignored.
         let _ = writeln!(session.err, "Processed a total of {count} messages");
     }

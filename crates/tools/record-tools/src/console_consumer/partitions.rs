@@ -5,9 +5,9 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use ottla_cli::exit::Failure;
-use ottla_client_core::admin::OffsetSpec;
+use ottla_client_core::admin::{Admin, OffsetSpec};
 use ottla_client_core::cluster::{AutoCreate, Topics};
-use ottla_client_core::consumer::Consumer;
+use ottla_client_core::consumer::{Consumer, ConsumerError};
 use ottla_client_core::{ApiError, ClientError, KeyHash, with_latency_allowance};
 use ottla_wire::common::pattern::Pattern;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -29,14 +29,12 @@ pub(super) struct FoundPartitions {
     pub(super) leaderless: BTreeSet<TopicPartition>,
     /// A requested partition that does not exist.
     pub(super) absent: Option<TopicPartition>,
-    /// Whether the topics have partitions that were not chosen.
-    pub(super) has_others: bool,
 }
 
 /// The topics to read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Source {
-    /// A non-empty list of topic names.
+    /// Topic names. The list is empty only until [`topics_of_group`] has filled it.
     Topics(Vec<String>),
     /// A regular expression for the names of topics.
     Include(String),
@@ -46,8 +44,8 @@ pub(super) enum Source {
 pub(super) enum PartitionChoice {
     All,
     Listed(Vec<RangeInclusive<i32>>),
-    /// The partitions that these hashes choose for this key.
-    OfKey(Vec<u8>, Vec<KeyHash>),
+    /// The partition that this hash chooses for this key.
+    OfKey(Vec<u8>, KeyHash),
 }
 
 impl PartitionChoice {
@@ -57,11 +55,11 @@ impl PartitionChoice {
             PartitionChoice::Listed(listed) => {
                 listed.iter().any(|range| range.contains(&partition))
             }
-            PartitionChoice::OfKey(key, hashes) => hashes.iter().any(|hash| {
+            PartitionChoice::OfKey(key, hash) => {
                 // By default, librdkafka sends an empty key to any partition.
                 (key.is_empty() && *hash == KeyHash::Crc32)
                     || hash.partition(key, count) == partition
-            }),
+            }
         }
     }
 
@@ -177,7 +175,6 @@ impl PartitionFinder {
             for partition in topic.partitions {
                 let number = partition.partition_index;
                 if !self.choice.includes_partition(number, count) {
-                    found.has_others = true;
                     continue;
                 }
 
@@ -334,30 +331,49 @@ pub(super) async fn fetch_end_offsets(
     Ok(ends)
 }
 
-/// Returns for each partition an offset, at most its end, below which all records are older than
-/// `to`. Older records may also follow, because the broker's lookup includes aborted records and
-/// transaction markers, which carry the commit time. Omits partitions whose lookup failed.
-pub(super) async fn offsets_known_before_time(
+/// Returns a partition's position without waiting, or `None` if it is unknown or not assigned.
+pub(super) async fn known_position(
     consumer: &Consumer,
-    ends: &BTreeMap<TopicPartition, i64>,
-    to: Option<i64>,
-) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
-    let Some(to) = to else {
-        return Ok(ends.clone());
-    };
+    partition: &TopicPartition,
+) -> Result<Option<i64>, ConsumerError> {
+    tokio::select! {
+        biased;
+        position = consumer.position(partition) => match position {
+            Err(ConsumerError::NotAssigned(_)) => Ok(None),
+            position => position.map(Some),
+        },
+        () = std::future::ready(()) => Ok(None),
+    }
+}
 
-    let found = list_offsets(consumer, ends.keys(), OffsetSpec::Timestamp(to))
-        .await?
-        .known;
+/// Returns the topics in which a group has committed offsets or assigned partitions.
+pub(super) async fn topics_of_group(
+    consumer: &Consumer,
+    group: &str,
+) -> anyhow::Result<Vec<String>> {
+    let admin = Admin::new(consumer.cluster().clone());
+    let names = [group.to_owned()];
+    let (offsets, described) = tokio::join!(
+        admin.list_group_offsets(group, None, false),
+        admin.describe_consumer_groups(&names),
+    );
 
-    // ListOffsets returns -1 if no record is at or after the timestamp.
-    let bound = |offset: i64, end: i64| if offset < 0 { end } else { end.min(offset) };
-    Ok(ends
-        .iter()
-        .filter_map(|(partition, end)| {
-            Some((partition.clone(), bound(*found.get(partition)?, *end)))
-        })
-        .collect::<BTreeMap<_, _>>())
+    // A group that only stores offsets, or is not a consumer group, may have no description.
+    let members = described
+        .into_values()
+        .flatten()
+        .flat_map(|found| found.members);
+    let topics = offsets?
+        .into_keys()
+        .chain(members.flat_map(|member| member.assignment))
+        .map(|partition| partition.topic)
+        .collect::<BTreeSet<_>>();
+
+    if topics.is_empty() {
+        let failure = Failure::new(format!("group '{group}' has no offsets and no members"));
+        return Err(failure.advise("check its name, or name a topic").into());
+    }
+    Ok(topics.into_iter().collect())
 }
 
 /// Formats a partition list, such as `t-0, t-1 and 14 others`.

@@ -16,7 +16,6 @@ use super::request::{ConsumerRequest, StartPosition};
 use super::search::Search;
 use super::stop::{StopReason, StopSignal};
 use super::tail::TailFilter;
-use super::transactions::TransactionTracker;
 use super::writer::Writer;
 use crate::readable;
 use crate::schemaless;
@@ -35,7 +34,6 @@ pub(super) struct Printer<'a> {
     pub(super) progress: Progress,
     /// The number of printed records.
     pub(super) count: u64,
-    pub(super) transactions: TransactionTracker,
     /// The timestamp range and the minimum offset of the records to print.
     times: Range<i64>,
     first_offset: i64,
@@ -71,7 +69,6 @@ impl<'a> Printer<'a> {
             search,
             progress: Progress::new(session, request.is_search || request.latest.is_some()),
             count: 0,
-            transactions: TransactionTracker::default(),
             times: from..to,
             first_offset,
             buffer: Vec::with_capacity(2 * FLUSH_BYTES),
@@ -190,9 +187,6 @@ impl<'a> Printer<'a> {
 
         let Err(error) = written else {
             self.count += 1;
-            if self.transactions.exist() {
-                self.transactions.add_printed(record);
-            }
             return Ok(true);
         };
 

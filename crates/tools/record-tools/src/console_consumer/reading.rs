@@ -1,15 +1,17 @@
 //! The console consumer's main loop, which polls records and passes them to the [`Printer`].
 //!
 //! `start` finds the partitions and their offsets. `group` polls as a member of a group, and
-//! `assigned` polls without one. While no records arrive, `checks` looks for the end and `notices`
-//! explains the output.
-//!
-//! Invariant: in a group, output is flushed before the next poll, which may commit offsets.
+//! `assigned` polls without one. `commits` chooses a member's offsets, and `members` looks at the
+//! group before it joins. While no records arrive, `checks` looks for the end, and `notices` and
+//! `open_transactions` explain the output.
 
 mod assigned;
 mod checks;
+mod commits;
 mod group;
+mod members;
 mod notices;
+mod open_transactions;
 mod start;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,10 +26,11 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use tokio::time::Instant;
 
 use super::assignment::AssignmentWatcher;
-use super::in_pipe::UnreadOutput;
 use super::latest::LatestPerKey;
+use super::output_offsets::OutputOffsets;
 use super::partitions::{self, FoundPartitions, PartitionFinder};
 use super::printer::Printer;
+use super::progress::record_count;
 use super::request::{ConsumerRequest, StartPosition};
 use super::stop::{StopReason, StopSignal};
 use super::writer::Writer;
@@ -48,9 +51,10 @@ pub(super) struct ReadLoop<'a> {
     /// With `--latest`, the records that are printed once all partitions were read.
     latest: Option<LatestPerKey>,
     notices: notices::Notices,
-    /// In a group, the offset of the first record of each partition that may not have been written.
-    unwritten: BTreeMap<TopicPartition, i64>,
-    in_pipe: UnreadOutput,
+    open_transactions: open_transactions::OpenTransactions,
+    /// In a group, where the records of each partition end in the output.
+    output_offsets: OutputOffsets,
+    stored_at: Instant,
     /// For a bounded read, the end offsets resolved so far.
     ends: Option<BTreeMap<TopicPartition, i64>>,
     /// Partitions whose end is not known yet.
@@ -63,6 +67,7 @@ pub(super) struct ReadLoop<'a> {
     started_at: Instant,
     ends_requested_at: Instant,
     idle_since: Instant,
+    last_match: checks::LastMatch,
     /// When the loop last looked for new topics and partitions.
     discovered_at: Instant,
 }
@@ -98,8 +103,9 @@ impl<'a> ReadLoop<'a> {
             printer,
             latest,
             notices: notices::Notices::default(),
-            unwritten: BTreeMap::new(),
-            in_pipe: UnreadOutput::default(),
+            open_transactions: open_transactions::OpenTransactions::default(),
+            output_offsets: OutputOffsets::new(),
+            stored_at: now,
             ends: None,
             unknown_ends: BTreeSet::new(),
             reached: BTreeSet::new(),
@@ -108,6 +114,7 @@ impl<'a> ReadLoop<'a> {
             started_at: now,
             ends_requested_at: now,
             idle_since: now,
+            last_match: checks::LastMatch::new(0),
             discovered_at: now,
         }
     }
@@ -129,13 +136,45 @@ impl<'a> ReadLoop<'a> {
                 let printed = self.print_latest(session, writer, latest).await;
                 printed.err().unwrap_or(EndReason::Done)
             }
-            (EndReason::Idle, Some(_)) => Failure::new("timed out before the end of the topic")
-                .advise("raise --timeout-ms")
-                .into(),
+            (EndReason::Idle, latest) if latest.is_some() || self.has_strict_end() => {
+                self.timeout_error(session).into()
+            }
+            (EndReason::Done | EndReason::Idle, None)
+                if self.request.awaits_max_messages && !self.printer.has_reached_limit() =>
+            {
+                self.too_few_error().into()
+            }
             (end, _) => end,
         };
 
         self.printer.ended(end)
+    }
+
+    /// Returns whether the output is incomplete unless reading reaches the end offsets.
+    fn has_strict_end(&self) -> bool {
+        self.ends.is_some() && !self.request.mode.kafka_errors
+    }
+
+    fn timeout_error(&self, session: &Session) -> Failure {
+        let problem = if self.request.by_group() && self.consumer.assignment().is_empty() {
+            let group = self.assignment.group;
+            format!("timed out before group '{group}' assigned any partition")
+        } else {
+            "timed out before the end of the topic".to_owned()
+        };
+
+        let flag = if session.is_short() {
+            "--timeout"
+        } else {
+            "--timeout-ms"
+        };
+        Failure::new(problem).advise(format!("raise {flag}"))
+    }
+
+    fn too_few_error(&self) -> Failure {
+        let wanted = record_count(self.request.max_messages.unwrap_or_default());
+        let found = self.printer.count;
+        Failure::new(format!("timed out after finding {found} of {wanted}"))
     }
 
     /// Polls and prints until reading ends. Even a normal end is returned as an `EndReason`.
@@ -151,6 +190,7 @@ impl<'a> ReadLoop<'a> {
             reason = stop.wait() => return Err(EndReason::Stopped(reason)),
         }
         self.idle_since = Instant::now();
+        self.last_match = checks::LastMatch::new(self.printer.count);
 
         loop {
             if self.printer.has_reached_limit() {
@@ -161,10 +201,12 @@ impl<'a> ReadLoop<'a> {
                 reason => return Err(EndReason::Stopped(reason)),
             }
             self.report_resets(session).await;
+            self.store_offsets_if_due(writer).await?;
+            self.check_match_timeout().await?;
 
             // Output is buffered only while more records are ready. Otherwise it is flushed before
             // the loop waits.
-            let has_ready_records = self.poll(session, Duration::ZERO).await?;
+            let has_ready_records = self.poll(session, writer, Duration::ZERO).await?;
             if !has_ready_records {
                 self.printer.flush_to_writer(writer).await?;
                 tokio::select! {
@@ -172,8 +214,8 @@ impl<'a> ReadLoop<'a> {
                     reason = stop.wait() => return Err(EndReason::Stopped(reason)),
                 }
 
-                let wait = self.next_poll_timeout()?;
-                let has_records = self.poll(session, wait).await?;
+                let wait = self.next_poll_timeout(writer)?;
+                let has_records = self.poll(session, writer, wait).await?;
                 if !has_records {
                     continue;
                 }
@@ -184,7 +226,8 @@ impl<'a> ReadLoop<'a> {
             self.notices.is_screen_empty = false;
 
             if self.request.by_group() {
-                self.write_before_commit(writer).await?;
+                self.wait_for_reader(session, writer, commits::Until::Queued)
+                    .await?;
             } else if self.printer.should_flush() {
                 self.printer.flush_to_writer(writer).await?;
             }
@@ -193,9 +236,14 @@ impl<'a> ReadLoop<'a> {
 
     /// Polls and formats records, and returns whether there were any. Not cancel safe: records may
     /// be held while their schemas are fetched.
-    async fn poll(&mut self, session: &mut Session, wait: Duration) -> Result<bool, EndReason> {
+    async fn poll(
+        &mut self,
+        session: &mut Session,
+        writer: &mut Writer,
+        wait: Duration,
+    ) -> Result<bool, EndReason> {
         if self.request.by_group() {
-            self.poll_as_member(session, wait).await
+            self.poll_as_member(session, writer, wait).await
         } else {
             self.poll_assigned(session, wait).await
         }
@@ -218,19 +266,10 @@ impl<'a> ReadLoop<'a> {
         Ok(())
     }
 
-    /// Prints the totals of decoding and searching, and sets the positions at which the group
-    /// resumes. `is_written` says whether the last output was written. Returns the number of
-    /// printed records.
-    pub(super) fn finish(
-        mut self,
-        session: &mut Session,
-        is_written: bool,
-        end: &EndReason,
-    ) -> u64 {
+    /// Prints the totals of decoding and searching. Returns the number of printed records.
+    pub(super) fn finish(mut self, session: &mut Session, end: &EndReason) -> u64 {
         self.printer.report_decoding_totals(session);
         self.print_search_hints(session, !matches!(end, EndReason::Failed(_)));
-
-        self.seek_back_to_unread(session, is_written, end);
         self.printer.count
     }
 }

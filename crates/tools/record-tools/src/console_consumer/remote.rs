@@ -9,7 +9,6 @@ mod find;
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::atomic::{AtomicI64, Ordering};
 
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
@@ -42,7 +41,7 @@ pub(super) async fn consume(
     stop: &StopSignal,
     mut printer: Printer<'_>,
 ) -> anyhow::Result<Exit> {
-    let mut writer = start_writer(session);
+    let mut writer = start_writer(session, None);
     let end = tokio::select! {
         result = read(session, request, remote, &mut printer, &mut writer) => {
             result.err().unwrap_or(EndReason::Done)
@@ -153,8 +152,6 @@ struct Partition<'a> {
     request: &'a ConsumerRequest,
     storage: &'a RemoteStorage,
     only_committed: bool,
-    /// The lowest offset of an aborted batch that a cursor has read.
-    first_aborted: AtomicI64,
     runs: Vec<SegmentRun>,
 }
 
@@ -191,19 +188,12 @@ impl<'a> Partition<'a> {
             request,
             storage,
             only_committed,
-            first_aborted: AtomicI64::new(i64::MAX),
             runs,
         })
     }
 
     fn cursor(&self, offsets: Range<i64>) -> Cursor<'_> {
-        Cursor::new(
-            self.storage,
-            &self.runs,
-            offsets,
-            self.only_committed,
-            &self.first_aborted,
-        )
+        Cursor::new(self.storage, &self.runs, offsets, self.only_committed)
     }
 
     /// Returns the requested offset range, which may not all be in the bucket.
@@ -219,14 +209,20 @@ impl<'a> Partition<'a> {
             return Ok(start..end);
         };
 
-        // As when reading from a broker, stop at the first data record past `--to`.
+        // The first data record past `--to` shows whether older ones can follow it.
         let first_candidate = self.offset_for_time(history, to).await?.max(start);
         let mut cursor = self.cursor(first_candidate..end);
         while let Some(batch) = cursor.next().await? {
             for record in batch.records() {
                 let record = record?;
-                if record.timestamp >= to {
+                if self
+                    .request
+                    .ends_at(record.timestamp, record.timestamp_type)
+                {
                     return Ok(start..record.offset);
+                }
+                if record.timestamp >= to {
+                    return Ok(start..end);
                 }
             }
         }
@@ -311,7 +307,9 @@ impl<'a> Partition<'a> {
             while let Some(batch) = cursor.next().await? {
                 for record in batch.records() {
                     let record = record?;
-                    if filter.passes(&PrintableRecord::from(&record)).await? {
+                    if !self.request.is_too_new(record.timestamp)
+                        && filter.passes(&PrintableRecord::from(&record)).await?
+                    {
                         earlier.push_back(record);
                     }
                     if earlier.len() + last.len() > count {
@@ -347,15 +345,6 @@ impl<'a> Partition<'a> {
             session.warn(format_args!(
                 "the bucket has the offsets {start} to {} of {name}",
                 end - 1
-            ));
-        }
-
-        if self.first_aborted.load(Ordering::Relaxed) < covered.end
-            && !self.request.config.is_set("isolation.level")
-        {
-            session.warn(format_args!(
-                "{name} has records from aborted transactions; use --isolation-level \
-                 read_committed to exclude such records"
             ));
         }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ottla_client_core::ClientConfig;
+use ottla_client_core::consumer::TimestampType;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::uuid::Uuid;
 
@@ -13,6 +14,9 @@ use super::mode::Mode;
 use super::partitions::{PartitionChoice, Source};
 use super::search::Search;
 use crate::remote_options::RemoteOptions;
+
+/// The client id of Kafka's console consumer too.
+pub(super) const DEFAULT_CLIENT_ID: &str = "console-consumer";
 
 /// Where to start in each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +73,8 @@ pub(super) struct ConsumerRequest {
     pub(super) remote: Option<Remote>,
     pub(super) partitions: PartitionChoice,
     pub(super) group: GroupRole,
+    /// Whether a group may be joined only if all its members are console consumers.
+    pub(super) refuses_applications: bool,
     pub(super) start: StartPosition,
     /// Only records before this timestamp (Unix milliseconds) are printed.
     pub(super) to: Option<i64>,
@@ -85,8 +91,12 @@ pub(super) struct ConsumerRequest {
     /// Whether to print a hint when an undecoded value seems to have a schema.
     pub(super) hints_at_schemas: bool,
     pub(super) max_messages: Option<u64>,
+    /// Whether it is a failure if waiting for new records ends with fewer than `max_messages`.
+    pub(super) awaits_max_messages: bool,
     /// The longest time to wait for a record.
     pub(super) timeout: Option<Duration>,
+    /// Whether only records that pass the filters reset the timeout.
+    pub(super) awaits_matches: bool,
     pub(super) skip_errors: bool,
     pub(super) systest_events: bool,
     pub(super) filter: Filter,
@@ -108,6 +118,16 @@ impl ConsumerRequest {
         self.exit_at_end
             || self.end_offset.is_some()
             || self.to.is_some_and(|to| to <= SystemClock::new().now_ms())
+    }
+
+    pub(super) fn is_too_new(&self, timestamp: i64) -> bool {
+        self.to.is_some_and(|to| timestamp >= to)
+    }
+
+    /// Returns whether this record and all later ones are too new. Only the broker's timestamps are
+    /// in order.
+    pub(super) fn ends_at(&self, timestamp: i64, timestamp_type: TimestampType) -> bool {
+        self.is_too_new(timestamp) && timestamp_type == TimestampType::LogAppendTime
     }
 
     /// Returns whether the consumer joins its group without waiting for the topic, as Kafka's does.

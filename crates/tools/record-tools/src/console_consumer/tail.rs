@@ -16,8 +16,9 @@ use super::decoding::RecordDecoder;
 use super::filter::Filter;
 use super::format_error::with_record_position;
 use super::outcome::EndReason;
-use super::partitions::offsets_known_before_time;
+use super::partitions::known_position;
 use super::progress::Progress;
+use super::request::ConsumerRequest;
 use super::search::Search;
 use crate::to_print::PrintableRecord;
 
@@ -69,6 +70,7 @@ struct Window {
 /// consumer is still assigned to the partitions, at unspecified positions.
 pub(super) async fn last_records(
     consumer: &Consumer,
+    request: &ConsumerRequest,
     partitions: &BTreeMap<TopicPartition, Range<i64>>,
     count: usize,
     mut filter: TailFilter<'_>,
@@ -96,6 +98,7 @@ pub(super) async fn last_records(
                 let partition = TopicPartition::new(&*record.topic, record.partition);
                 if let Some(window) = windows.get_mut(&partition)
                     && record.offset < window.end
+                    && !request.is_too_new(record.timestamp)
                 {
                     let is_wanted = filter.passes(&PrintableRecord::from(&record)).await?;
                     window.matches += usize::from(is_wanted);
@@ -106,11 +109,8 @@ pub(super) async fn last_records(
 
             for (partition, window) in windows.iter_mut().filter(|(_, window)| !window.is_read) {
                 // A position that is not known yet is checked again next time.
-                if let Ok(position) =
-                    tokio::time::timeout(Duration::ZERO, consumer.position(partition)).await
-                {
-                    window.is_read = position? >= window.end;
-                }
+                let position = known_position(consumer, partition).await?;
+                window.is_read = position.is_some_and(|position| position >= window.end);
             }
         }
 
@@ -120,38 +120,4 @@ pub(super) async fn last_records(
         }
         size = size.saturating_mul(GROWTH_FACTOR);
     }
-}
-
-/// Caps each end offset at the first record whose timestamp is at least `to`.
-pub(super) async fn clamp_ends_to_time(
-    consumer: &Consumer,
-    ends: &mut BTreeMap<TopicPartition, i64>,
-    to: i64,
-) -> Result<(), EndReason> {
-    let mut unsure = offsets_known_before_time(consumer, ends, Some(to)).await?;
-    // The caller reports the partitions whose end is unknown.
-    ends.retain(|partition, _| unsure.contains_key(partition));
-    unsure.retain(|partition, offset| *offset < ends[partition]);
-
-    // The broker's lookup gives only a lower bound, so read on from there.
-    consumer.assign(unsure.keys().cloned());
-    for (partition, offset) in &unsure {
-        consumer.seek(partition, *offset)?;
-    }
-
-    while !unsure.is_empty() {
-        let records = consumer.poll(END_CHECK_INTERVAL).await?;
-        for record in records.into_iter().filter(|record| record.timestamp >= to) {
-            ends.entry(TopicPartition::new(&*record.topic, record.partition))
-                .and_modify(|end| *end = record.offset.min(*end));
-        }
-
-        for partition in consumer.assignment() {
-            if consumer.position(&partition).await? >= ends[&partition] {
-                unsure.remove(&partition);
-            }
-        }
-        consumer.assign(unsure.keys().cloned());
-    }
-    Ok(())
 }

@@ -3,17 +3,24 @@
 
 use std::io::{self, Write};
 use std::sync::mpsc as std_mpsc;
+use std::thread::Thread;
 
+use ottla_sys::streams::OutputPipe;
 use tokio::sync::{mpsc, oneshot, watch};
+
+use super::pipe::PipeWriter;
 
 /// The writer queue's capacity. Two lets one buffer be filled while another is written.
 const QUEUE_CAPACITY: usize = 2;
 
 pub(crate) struct Writer {
-    buffers: mpsc::Sender<Vec<u8>>,
-    /// How many buffers were written completely.
-    written: watch::Receiver<u64>,
-    sent: u64,
+    /// `None` after [`Writer::close`].
+    buffers: Option<mpsc::Sender<Vec<u8>>>,
+    thread: Thread,
+    /// Whether bytes count as taken only when they have left a pipe, and not once they are written.
+    pub(super) follows_pipe: bool,
+    taken_bytes: watch::Receiver<u64>,
+    pub(super) sent_bytes: u64,
     /// Buffers returned by the writer thread for reuse.
     empty: std_mpsc::Receiver<Vec<u8>>,
     done: oneshot::Receiver<(Box<dyn Write + Send>, io::Result<()>)>,
@@ -24,36 +31,44 @@ pub(crate) struct Writer {
 pub(crate) struct WriterFailed;
 
 impl Writer {
-    pub(crate) fn start(mut out: Box<dyn Write + Send>) -> Writer {
+    pub(super) fn start(mut out: Box<dyn Write + Send>, pipe: Option<OutputPipe>) -> Writer {
         let (buffers, mut filled) = mpsc::channel::<Vec<u8>>(QUEUE_CAPACITY);
-        let (written_sender, written) = watch::channel(0u64);
+        let (taken_sender, taken_bytes) = watch::channel(0u64);
         let (empty_sender, empty) = std_mpsc::channel();
         let (done_sender, done) = oneshot::channel();
+        let follows_pipe = pipe.is_some();
 
-        std::thread::spawn(move || {
+        let writing = std::thread::spawn(move || {
+            let mut pipe = pipe.map(|pipe| PipeWriter::new(pipe, taken_sender.clone()));
             let mut result = Ok(());
             while let Some(mut buffer) = filled.blocking_recv() {
-                result = out.write_all(&buffer).and_then(|()| out.flush());
+                result = match &mut pipe {
+                    Some(pipe) => pipe.write(&mut out, &buffer, &filled),
+                    None => out
+                        .write_all(&buffer)
+                        .and_then(|()| out.flush())
+                        .map(|()| taken_sender.send_modify(|taken| *taken += buffer.len() as u64)),
+                };
                 if result.is_err() {
                     break;
                 }
 
-                written_sender.send_modify(|written| *written += 1);
                 buffer.clear();
                 // Ignore errors: the receiver is only dropped on shutdown.
                 let _ = empty_sender.send(buffer);
             }
 
             // Closing these channels makes `send` and `drain` fail.
-            drop(filled);
-            drop(written_sender);
+            drop((filled, taken_sender, pipe));
             let _ = done_sender.send((out, result));
         });
 
         Writer {
-            buffers,
-            written,
-            sent: 0,
+            buffers: Some(buffers),
+            thread: writing.thread().clone(),
+            follows_pipe,
+            taken_bytes,
+            sent_bytes: 0,
             empty,
             done,
         }
@@ -65,26 +80,38 @@ impl Writer {
             return Ok(());
         }
 
-        let permit = self.buffers.reserve().await.map_err(|_| WriterFailed)?;
+        let buffers = self.buffers.as_ref().ok_or(WriterFailed)?;
+        let permit = buffers.reserve().await.map_err(|_| WriterFailed)?;
         let next = self.empty.try_recv().unwrap_or_default();
+        self.sent_bytes += buffer.len() as u64;
         permit.send(std::mem::replace(buffer, next));
-        self.sent += 1;
+        self.thread.unpark();
         Ok(())
     }
 
-    /// Waits until everything that was sent is written.
+    pub(super) fn taken_bytes(&self) -> u64 {
+        *self.taken_bytes.borrow()
+    }
+
+    /// Waits until everything that was sent is taken.
     pub(crate) async fn drain(&mut self) -> Result<(), WriterFailed> {
-        let sent = self.sent;
-        self.written
-            .wait_for(|written| *written == sent)
+        let sent = self.sent_bytes;
+        self.taken_bytes
+            .wait_for(|taken| *taken == sent)
             .await
             .map(|_| ())
             .map_err(|_| WriterFailed)
     }
 
+    /// Accepts no more output. A writer that follows a pipe also discards what it has not written.
+    pub(super) fn close(&mut self) {
+        self.buffers = None;
+        self.thread.unpark();
+    }
+
     /// Joins the writer thread. Returns the output handle and any write error.
-    pub(crate) async fn finish(self) -> (Box<dyn Write + Send>, io::Result<()>) {
-        drop(self.buffers);
+    pub(crate) async fn finish(mut self) -> (Box<dyn Write + Send>, io::Result<()>) {
+        self.close();
         match self.done.await {
             Ok(result) => result,
             Err(_) => (

@@ -99,7 +99,7 @@ async fn consume(session: &mut Session, mut request: ShareConsumerArgs) -> anyho
     }
 
     let _lost_broker_notices = session.report_lost_brokers(consumer.cluster());
-    let mut writer = start_writer(session);
+    let mut writer = start_writer(session, None);
 
     let mut reading = ReadLoop {
         request,

@@ -8,7 +8,7 @@ use ottla_cli::session::Session;
 use ottla_client_core::consumer::{ConsumerRecord, LentRecord, RecordHeader};
 use ottla_wire::common::topic_partition::TopicPartition;
 
-use super::{EndReason, ReadLoop, now_ms};
+use super::{EndReason, ReadLoop};
 use crate::to_print::{AS_BYTES, PrintableRecord};
 
 /// The result of processing the borrowed records of one poll.
@@ -95,12 +95,7 @@ impl ReadLoop<'_> {
         if let Some(ends) = &mut self.ends
             && let Some(end) = ends.get_mut(topic_partition)
         {
-            // Once the time of `--to` has passed, the first record at or after it ends its
-            // partition.
-            if let Some(to) = self.request.to
-                && record.timestamp >= to
-                && to <= now_ms()
-            {
+            if self.request.ends_at(record.timestamp, lent.timestamp_type) {
                 *end = record.offset.min(*end);
             }
 

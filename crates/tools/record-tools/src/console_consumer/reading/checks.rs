@@ -1,16 +1,18 @@
-//! The console consumer's checks while idle: for reached end offsets and for new partitions.
+//! The console consumer's checks between polls: for end offsets, timeouts and new partitions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
+use ottla_client_core::admin::OffsetSpec;
 use ottla_client_core::with_latency_allowance;
 use ottla_wire::common::topic_partition::TopicPartition;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
-use super::{EndReason, ReadLoop, leaderless_error, notices, now_ms};
-use crate::console_consumer::partitions::format_partitions;
+use super::{EndReason, ReadLoop, commits, leaderless_error, notices, now_ms};
+use crate::console_consumer::partitions::{format_partitions, known_position, list_offsets};
+use crate::console_consumer::writer::Writer;
 
 /// The idle time after which a search is assumed to have caught up.
 const CAUGHT_UP_IDLE_TIME: Duration = Duration::from_secs(2);
@@ -25,7 +27,60 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The poll timeout when no time limit is set.
 const MAX_POLL_WAIT: Duration = Duration::from_secs(3600);
 
+/// When a search last printed a record.
+pub(super) struct LastMatch {
+    count: u64,
+    at: Instant,
+    /// The end offsets at the time when the search timed out. The records before them still count.
+    ends: Option<BTreeMap<TopicPartition, i64>>,
+}
+
+impl LastMatch {
+    pub(super) fn new(count: u64) -> LastMatch {
+        LastMatch {
+            count,
+            at: Instant::now(),
+            ends: None,
+        }
+    }
+}
+
 impl ReadLoop<'_> {
+    /// Returns the time that is left for a match, if other records do not reset the timeout.
+    fn time_left_for_match(&self) -> Option<Duration> {
+        let is_waiting = self.request.awaits_matches && self.has_fetched && self.ends.is_none();
+        let timeout = self.request.timeout.filter(|_| is_waiting)?;
+        Some(timeout.saturating_sub(self.last_match.at.elapsed()))
+    }
+
+    /// Ends a search that had no match for the timeout, once it has seen all records of that time.
+    pub(super) async fn check_match_timeout(&mut self) -> Result<(), EndReason> {
+        if self.printer.count != self.last_match.count {
+            self.last_match = LastMatch::new(self.printer.count);
+        }
+        if self.time_left_for_match() != Some(Duration::ZERO) {
+            return Ok(());
+        }
+
+        if self.last_match.ends.is_none() {
+            let assigned = self.consumer.assignment();
+            let ends = tokio::select! {
+                ends = list_offsets(self.consumer, &assigned, OffsetSpec::Latest) => ends?,
+                reason = self.stop.wait() => return Err(EndReason::Stopped(reason)),
+            };
+            self.last_match.ends = Some(ends.known);
+        }
+
+        for (partition, end) in self.last_match.ends.iter().flatten() {
+            let position = known_position(self.consumer, partition).await?;
+            if position.is_some_and(|position| position < *end) && !self.reached.contains(partition)
+            {
+                return Ok(());
+            }
+        }
+        Err(EndReason::Idle)
+    }
+
     /// Runs the periodic checks while the consumer is idle.
     pub(super) async fn run_idle_checks(&mut self, session: &mut Session) -> Result<(), EndReason> {
         self.report_while_idle(session).await;
@@ -91,9 +146,8 @@ impl ReadLoop<'_> {
             };
 
             // A position that is not known yet is checked again next time.
-            if let Ok(position) = timeout(Duration::ZERO, self.consumer.position(partition)).await
-                && position? >= *end
-            {
+            let position = known_position(self.consumer, partition).await?;
+            if position.is_some_and(|position| position >= *end) {
                 self.reached.insert(partition.clone());
             }
         }
@@ -155,18 +209,11 @@ impl ReadLoop<'_> {
             // A user may not describe a group whose other members read topics hidden from that
             // user.
             Err(error) => {
-                let problem = format!(
-                    "cannot check that other members of group '{name}' read {}",
+                let failure = Failure::new(format!(
+                    "cannot check that other members of group '{name}' read {}: {error}",
                     format_partitions(&unread)
-                );
-                if self.reached.is_empty() {
-                    let failure = Failure::new(format!("{problem}: {error}"))
-                        .advise("add --follow to wait for partitions");
-                    return Err(failure.into());
-                }
-
-                session.warn(format_args!("{problem}: {error}"));
-                return Err(EndReason::Done);
+                ));
+                return Err(failure.advise("add --follow to wait for partitions").into());
             }
         };
 
@@ -194,7 +241,7 @@ impl ReadLoop<'_> {
     }
 
     /// Returns the timeout for the next poll, or ends reading if the idle timeout has expired.
-    pub(super) fn next_poll_timeout(&self) -> Result<Duration, EndReason> {
+    pub(super) fn next_poll_timeout(&self, writer: &Writer) -> Result<Duration, EndReason> {
         let mut wait = MAX_POLL_WAIT;
         if let Some(mut timeout) = self.request.timeout {
             // The round trips before the first fetch do not show that the topic is idle.
@@ -221,14 +268,19 @@ impl ReadLoop<'_> {
             wait = wait.min(Duration::from_millis(ms_left.max(1)));
         }
 
+        if let Some(left) = self.time_left_for_match() {
+            wait = wait.min(left.max(END_CHECK_INTERVAL));
+        }
         if self.needs_search_hint() {
             wait = wait.min(CAUGHT_UP_IDLE_TIME);
         }
-        if self.request.reports_resets {
+        if self.request.reports_resets || self.request.by_group() {
             wait = wait.min(notices::INTERVAL);
         }
         if !self.request.by_group() {
             wait = wait.min(DISCOVERY_INTERVAL);
+        } else if writer.taken_bytes() < writer.sent_bytes {
+            wait = wait.min(commits::STORE_INTERVAL);
         }
         Ok(wait)
     }

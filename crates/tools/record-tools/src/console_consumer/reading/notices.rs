@@ -1,15 +1,16 @@
-//! Notices about empty output, a group's other members, searches without a match, records deleted
-//! before being read, and uncommitted records.
+//! Notices about empty output, a member without partitions, searches without a match, and records
+//! that were deleted before they were read.
 //!
 //! Invariant: a lookup for a notice never fails the command, and takes at most [`LOOKUP_TIMEOUT`]
 //! plus the delay of the network.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use ottla_cli::session::Session;
-use ottla_client_core::admin::{Admin, OffsetSpec};
+use ottla_client_core::admin::OffsetSpec;
 use ottla_client_core::{observe_fetches, with_latency_allowance};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -20,7 +21,6 @@ use crate::console_consumer::assignment::StableGroup;
 use crate::console_consumer::partitions::{self, PartitionChoice};
 use crate::console_consumer::progress::record_count;
 use crate::console_consumer::request::{GroupRole, StartPosition};
-use crate::console_consumer::transactions::Counts;
 
 /// How often an idle consumer checks for notices, and the delay before it explains empty output.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
@@ -44,8 +44,6 @@ pub(super) struct Notices {
     has_checked_idle_member: bool,
     /// Whether the hints for a search without a match were printed while the consumer was idle.
     pub(super) has_printed_search_hints: bool,
-    /// The numbers in the last warning about uncommitted records.
-    reported: Counts,
 }
 
 impl ReadLoop<'_> {
@@ -55,17 +53,13 @@ impl ReadLoop<'_> {
             return;
         }
 
-        // Do not warn about uncommitted records if the user set the isolation level explicitly.
-        let tracks_transactions = self.request.wants_notices
-            && !self.request.config.is_set("isolation.level")
-            && self.latest.is_none();
-        let fetched = tracks_transactions.then(|| Arc::clone(&self.printer.transactions.fetched));
+        let has_open_transaction = Arc::clone(&self.open_transactions.is_suspected);
         let (sender, out_of_range) = mpsc::channel();
         observe_fetches(self.consumer, move |partition, offset, data| {
             if ErrorCode::from_code(data.error_code) == ErrorCode::OffsetOutOfRange {
                 let _ = sender.send((partition.clone(), offset));
-            } else if let Some(fetched) = &fetched {
-                fetched.add(partition, offset, data);
+            } else if data.last_stable_offset < data.high_watermark {
+                has_open_transaction.store(true, Ordering::Relaxed);
             }
         });
         self.notices.out_of_range = Some(out_of_range);
@@ -86,30 +80,6 @@ impl ReadLoop<'_> {
         }
     }
 
-    /// Tells a terminal, before this member joins, that it will disturb the group's other members.
-    pub(super) async fn report_other_members(&self, session: &mut Session) {
-        if !self.request.wants_notices || !self.request.mode.reports_membership {
-            return;
-        }
-
-        let name = self.assignment.group;
-        let names = [name.to_owned()];
-        let admin = Admin::new(self.consumer.cluster().clone());
-        let lookup = timeout(
-            self.lookup_timeout(),
-            admin.describe_consumer_groups(&names),
-        );
-        if let Some(Ok(group)) = lookup.await.unwrap_or_default().remove(name)
-            && let count @ 1.. = group.members.len()
-        {
-            let s = if count == 1 { "" } else { "s" };
-            session.warn(format_args!(
-                "joining group '{name}', which has {count} other member{s}: it rebalances, and \
-                 shares its records with this command; to only look, use --peek"
-            ));
-        }
-    }
-
     /// Prints the notices that are due while the consumer waits for records.
     pub(super) async fn report_while_idle(&mut self, session: &mut Session) {
         self.report_slow_rebalance(session);
@@ -118,18 +88,14 @@ impl ReadLoop<'_> {
         }
 
         self.check_idle_member(session).await;
-        if self.printer.transactions.exist() && self.notices.reported.aborted == 0 {
-            let aborted = self.printer.transactions.aborted();
-            self.report_transactions(session, Counts { aborted, open: 0 });
-        }
-
         if self.idle_since.elapsed() >= INTERVAL {
+            self.check_open_transactions(session).await;
             self.explain_empty_output(session, "waiting for new records: ")
                 .await;
         }
     }
 
-    fn lookup_timeout(&self) -> Duration {
+    pub(super) fn lookup_timeout(&self) -> Duration {
         with_latency_allowance(self.consumer.cluster(), LOOKUP_TIMEOUT)
     }
 
@@ -257,46 +223,9 @@ impl ReadLoop<'_> {
         if is_complete {
             self.explain_empty_output(session, "").await;
         }
-
-        if self.printer.transactions.exist() {
-            let limit = if is_complete {
-                self.lookup_timeout()
-            } else {
-                Duration::ZERO
-            };
-
-            // After a timeout, `counts` still has the transactions whose outcome was known.
-            let mut counts = Counts::default();
-            let cluster = self.consumer.cluster();
-            let _ = timeout(limit, self.printer.transactions.count(cluster, &mut counts)).await;
-            self.report_transactions(session, counts);
+        if is_complete && !self.printer.has_reached_limit() {
+            self.report_open_transactions(session).await;
         }
-    }
-
-    /// Warns that the output has aborted or uncommitted records, unless these counts were reported.
-    fn report_transactions(&mut self, session: &mut Session, counts: Counts) {
-        if counts == self.notices.reported {
-            return;
-        }
-        self.notices.reported = counts;
-
-        let what = match counts {
-            Counts { aborted, open: 0 } => {
-                format!("{} from aborted transactions", record_count(aborted))
-            }
-            Counts { aborted: 0, open } => {
-                format!("{} from uncommitted transactions", record_count(open))
-            }
-            Counts { aborted, open } => format!(
-                "{} from aborted transactions and {open} from uncommitted ones",
-                record_count(aborted)
-            ),
-        };
-        let notice = format!(
-            "the output includes {what}; use --isolation-level read_committed to exclude such \
-             records"
-        );
-        self.printer.warn(session, notice);
     }
 
     /// Reports the positions that were out of range since the last call.
@@ -335,11 +264,9 @@ impl ReadLoop<'_> {
             }
         }
 
-        let next = match self.request.config.string("auto.offset.reset") {
-            Some("earliest") => "continuing from the oldest remaining record",
-            Some("latest") => "skipping to the end, because auto.offset.reset is latest",
-            _ => "continuing according to auto.offset.reset",
-        };
+        let config = &self.request.config;
+        let policy = config.string("auto.offset.reset").unwrap_or_default();
+        let by_policy = format!("continuing according to auto.offset.reset={policy}");
         self.printer.progress.hide();
 
         if lost > 0 {
@@ -355,6 +282,11 @@ impl ReadLoop<'_> {
             };
             let count = record_count(lost);
             let names = partitions::format_partitions(&truncated);
+            let next = if policy == "earliest" || !config.is_set("auto.offset.reset") {
+                "continuing from the oldest remaining record"
+            } else {
+                &by_policy
+            };
             // A deleted offset may have been a transaction marker, or a gap left by compaction.
             session.warn(format_args!(
                 "up to {count} {were} deleted before this {reader} read {them} ({names}); {next}"
@@ -363,7 +295,7 @@ impl ReadLoop<'_> {
 
         if !others.is_empty() {
             session.warn(format_args!(
-                "the offset to read is out of range in {}; {next}",
+                "the offset to read is out of range in {}; {by_policy}",
                 partitions::format_partitions(&others)
             ));
         }
@@ -389,8 +321,7 @@ impl ReadLoop<'_> {
                 return;
             }
 
-            // If the lag is known, so is the position, and querying it does not block.
-            let Ok(Ok(position)) = timeout(Duration::ZERO, self.consumer.position(partition)).await
+            let Ok(Some(position)) = partitions::known_position(self.consumer, partition).await
             else {
                 return;
             };
@@ -407,9 +338,12 @@ impl ReadLoop<'_> {
         let resets_to_end =
             self.start == StartPosition::Configured && !config.is_set("auto.offset.reset");
         let reason = if self.log_start_offsets(&assigned).await == positions {
-            let committed = match config.string("isolation.level") {
-                Some("read_committed") => "committed ",
-                _ => "",
+            let may_have_uncommitted = config.string("isolation.level") == Some("read_committed")
+                && self.open_transactions.exist();
+            let committed = if may_have_uncommitted {
+                "committed "
+            } else {
+                ""
             };
             let names = partitions::format_partitions(&positions.into_keys().collect());
             format!("there are no {committed}records in {names}")

@@ -10,8 +10,8 @@ use ottla_client_core::pool::Use;
 use ottla_wire::common::topic_partition::TopicPartition;
 use tokio::time::Instant;
 
-use super::{EndReason, ReadLoop, leaderless_error, now_ms};
-use crate::console_consumer::partitions::{self, FoundPartitions, PartitionChoice, Source};
+use super::{EndReason, ReadLoop, leaderless_error};
+use crate::console_consumer::partitions::{self, FoundPartitions, Source};
 use crate::console_consumer::request::{GroupRole, StartPosition};
 use crate::console_consumer::tail;
 use crate::console_consumer::waiting::TOPIC_POLL_INTERVAL;
@@ -31,15 +31,6 @@ impl ReadLoop<'_> {
             self.wait_for_partitions(session, known).await?
         };
 
-        let is_chosen_by_key = matches!(self.request.partitions, PartitionChoice::OfKey(..));
-        if found.has_others && is_chosen_by_key && !session.quiet() {
-            session.warn(format_args!(
-                "reading only {}; add --all-partitions if partitions were added, or a producer \
-                 chooses partitions in another way",
-                partitions::format_partitions(&found.all)
-            ));
-        }
-
         // A member that keeps running may never need most of the leaders.
         if has_fixed_end || !by_group {
             self.open_fetch_connections(&found.all);
@@ -50,7 +41,6 @@ impl ReadLoop<'_> {
             self.check_peeked_group(session, &found.all).await?;
         }
         if by_group {
-            self.report_other_members(session).await;
             if has_fixed_end {
                 // This only caches the coordinator. The join reports any error.
                 let cluster = self.consumer.cluster();
@@ -59,6 +49,7 @@ impl ReadLoop<'_> {
                 let (resolved, _) = tokio::join!(self.resolve_end_offsets(&found.all), coordinator);
                 resolved?;
             }
+            self.check_members(session).await?;
 
             match &self.request.source {
                 Source::Topics(topics) => {
@@ -245,21 +236,15 @@ impl ReadLoop<'_> {
         }
     }
 
-    /// Resolves end offsets, capped by `--to`. Failed lookups are retried later.
+    /// Resolves end offsets. Failed lookups are retried later.
     pub(super) async fn resolve_end_offsets(
         &mut self,
         partitions: &BTreeSet<TopicPartition>,
     ) -> Result<(), EndReason> {
         self.ends_requested_at = Instant::now();
-        let found =
-            partitions::fetch_end_offsets(self.consumer, partitions, self.request.end_offset)
-                .await?;
-
+        let found = self.fetch_end_offsets(partitions).await?;
         if self.printer.progress.is_visible() {
-            let likely_ends =
-                partitions::offsets_known_before_time(self.consumer, &found.known, self.request.to)
-                    .await?;
-            self.add_to_progress_total(&likely_ends).await?;
+            self.add_to_progress_total(&found.known).await?;
         }
 
         self.unknown_ends = found.unknown;
@@ -304,11 +289,7 @@ impl ReadLoop<'_> {
         count: i64,
     ) -> Result<(), EndReason> {
         let all = &found.all;
-        let mut ends =
-            partitions::fetch_end_offsets(self.consumer, all, self.request.end_offset).await?;
-        if let Some(to) = self.request.to.filter(|to| *to <= now_ms()) {
-            tail::clamp_ends_to_time(self.consumer, &mut ends.known, to).await?;
-        }
+        let ends = self.fetch_end_offsets(all).await?;
 
         let beginnings =
             partitions::list_offsets(self.consumer, ends.known.keys(), OffsetSpec::Earliest)
@@ -325,7 +306,7 @@ impl ReadLoop<'_> {
 
         let count = usize::try_from(count).unwrap_or_default();
         let filter = self.printer.tail_filter();
-        let last = tail::last_records(self.consumer, &bounds, count, filter).await?;
+        let last = tail::last_records(self.consumer, self.request, &bounds, count, filter).await?;
 
         // Report and reset the counters now, since printing filters these records again.
         self.print_search_hints(session, false);

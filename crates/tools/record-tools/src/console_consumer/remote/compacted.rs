@@ -21,10 +21,9 @@ pub(super) async fn read(
     printer: &mut Printer<'_>,
     writer: &mut Writer,
 ) -> Result<VecDeque<ConsumerRecord>, EndReason> {
-    let (start, mut from_ms) = match request.start {
-        StartPosition::Offset(offset) | StartPosition::AtLeast(offset) => (offset, i64::MIN),
-        StartPosition::Time(time) => (0, time),
-        _ => (0, i64::MIN),
+    let start = match request.start {
+        StartPosition::Offset(offset) | StartPosition::AtLeast(offset) => offset,
+        _ => 0,
     };
     let wanted = start.max(backup.log_start_offset)..request.end_offset.unwrap_or(i64::MAX);
 
@@ -49,16 +48,13 @@ pub(super) async fn read(
             };
             for record in batch.records() {
                 let record = record?;
-                if record.timestamp < from_ms {
-                    continue;
-                }
-                // `--from` only finds the start. Later records may have older timestamps.
-                from_ms = i64::MIN;
-
                 if printer.has_reached_limit()
-                    || request.to.is_some_and(|to| record.timestamp >= to)
+                    || request.ends_at(record.timestamp, record.timestamp_type)
                 {
                     break 'parts;
+                }
+                if request.is_too_new(record.timestamp) {
+                    continue;
                 }
 
                 if let StartPosition::Tail(count) = request.start {

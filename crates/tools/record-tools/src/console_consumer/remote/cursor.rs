@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
 
 use bytes::Bytes;
 use ottla_client_core::consumer::ConsumerRecord;
@@ -25,8 +24,6 @@ pub(super) struct Cursor<'a> {
     segment: usize,
     offsets: Range<i64>,
     only_committed: bool,
-    /// Receives the lowest offset of an aborted batch.
-    first_aborted: &'a AtomicI64,
     /// The aborted transactions of the current segment, once loaded.
     aborted: Option<Vec<AbortedTxn>>,
     batches: VecDeque<Batch<'a>>,
@@ -46,7 +43,6 @@ impl<'a> Cursor<'a> {
         runs: &'a [SegmentRun],
         offsets: Range<i64>,
         only_committed: bool,
-        first_aborted: &'a AtomicI64,
     ) -> Cursor<'a> {
         Cursor {
             storage,
@@ -54,7 +50,6 @@ impl<'a> Cursor<'a> {
             segment: 0,
             offsets,
             only_committed,
-            first_aborted,
             aborted: None,
             batches: VecDeque::new(),
         }
@@ -132,16 +127,12 @@ impl<'a> Cursor<'a> {
         history: &History,
         header: &BatchHeader,
     ) -> Result<bool, RemoteError> {
-        if !header.is_transactional() {
+        if !self.only_committed || !header.is_transactional() {
             return Ok(false);
         }
 
         if self.aborted.is_none() {
-            self.aborted = match self.storage.aborted_txns_in(history, self.segment).await {
-                Err(error) if self.only_committed => return Err(error),
-                // `read_uncommitted` needs them only for a warning.
-                loaded => Some(loaded.unwrap_or_default()),
-            };
+            self.aborted = Some(self.storage.aborted_txns_in(history, self.segment).await?);
         }
         let aborted = self.aborted.as_deref().unwrap_or_default();
 
@@ -149,15 +140,9 @@ impl<'a> Cursor<'a> {
         let begun = aborted.partition_point(|txn| {
             (txn.producer_id, txn.first_offset) <= (header.producer_id, header.base_offset)
         });
-        let is_aborted = aborted[..begun].last().is_some_and(|txn| {
+        Ok(aborted[..begun].last().is_some_and(|txn| {
             txn.producer_id == header.producer_id && txn.last_offset > header.base_offset
-        });
-        if is_aborted {
-            self.first_aborted
-                .fetch_min(header.base_offset, Ordering::Relaxed);
-        }
-
-        Ok(is_aborted && self.only_committed)
+        }))
     }
 }
 

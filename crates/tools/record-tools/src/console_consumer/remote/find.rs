@@ -64,7 +64,8 @@ pub(super) async fn load_partitions(
             let lookup = find_compacted(&store, &is_wanted);
             match session.with_progress("Reading the backup", lookup).await {
                 Err(error) if !tiered.is_empty() => {
-                    session.warn(format_args!("compacted topics are left out: {error}"))
+                    session.warn(format_args!("compacted topics are left out: {error}"));
+                    *holes += 1;
                 }
                 found => backups.extend(found?),
             }
