@@ -7,6 +7,7 @@ mod rules;
 mod running;
 mod schemas;
 mod serializers;
+mod subjects;
 
 use std::process::{Command, Stdio};
 

@@ -322,17 +322,8 @@ async fn json_records_arrive_as_they_are_written() {
         "\n"
     );
 
-    let too_old = |topic: &str, time: &str| {
-        format!(
-            "! kafka-console-producer: topic '{topic}' will soon delete the record of {time}, \
-             which is older than its retention.ms; to keep such records, set retention.ms=-1 and \
-             send them again\n"
-        )
-    };
-    assert_eq!(
-        printed(&send(&broker, &["--input", "json"], input.as_bytes()).await),
-        too_old("t", "2023-11-14T22:13:20Z")
-    );
+    let old = ["--input", "json", "--allow-cleanup"];
+    assert_eq!(printed(&send(&broker, &old, input.as_bytes()).await), "");
     assert_eq!(log(&broker, "t", 1), ["0 ['a'='x' '\\xff'=-] 'text' -"]);
     assert_eq!(log(&broker, "u", 0), ["0 [] - '\\x80\\x81'"]);
 
@@ -342,11 +333,9 @@ async fn json_records_arrive_as_they_are_written() {
         "--key=k",
         "--partition=0",
         "--timestamp=5",
+        "--allow-cleanup",
     ];
-    assert_eq!(
-        printed(&send(&broker, &fixed, input.as_bytes()).await),
-        too_old("u", "1970-01-01T00:00:00Z")
-    );
+    assert_eq!(printed(&send(&broker, &fixed, input.as_bytes()).await), "");
     assert_eq!(
         log(&broker, "u", 0)[1..],
         ["1 ['a'='x' '\\xff'=-] 'k' -", "2 [] 'k' '\\x80\\x81'"]
@@ -738,7 +727,7 @@ async fn lines_with_a_byte_order_mark_are_sent_as_text() {
             ),
             (" --tombstone", keys),
         ] {
-            let (records, said) = sent("kafka-console-producer", flags, input).await;
+            let (records, said) = sent("ottla produce", flags, input).await;
             assert_eq!(records, expected, "{flags}");
             assert_eq!(said, "", "{flags}");
         }
@@ -746,15 +735,40 @@ async fn lines_with_a_byte_order_mark_are_sent_as_text() {
         let (records, _) = sent("ottla produce", " --file -", input).await;
         assert_eq!(records, [format!("- '{}'", input.escape_ascii())]);
 
-        let (records, said) = sent("ottla kafka-console-producer.sh", "", input).await;
-        let start = format!("- '{}", input[..3].escape_ascii());
-        assert!(records[0].starts_with(&start), "{records:?}");
-        assert!(said.contains("starts with a byte order mark"), "{said}");
+        for program in ["kafka-console-producer", "ottla kafka-console-producer.sh"] {
+            let (records, said) = sent(program, "", input).await;
+            let start = format!("- '{}", input[..3].escape_ascii());
+            assert!(records[0].starts_with(&start), "{records:?}");
+            assert!(said.contains("starts with a byte order mark"), "{said}");
+
+            // Kafka's tool lacks this flag, and a key with other bytes would not be deleted.
+            assert_eq!(sent(program, " --tombstone", input).await.0, keys);
+        }
     }
 
     // Without a mark, a NUL does not prove UTF-16.
     let (records, _) = sent("kafka-console-producer", "", b"a\0b\0\n").await;
     assert_eq!(records, [r"- 'a\x00b\x00'"]);
+}
+
+#[tokio::test]
+async fn only_kafkas_name_sends_empty_lines_and_tolerates_a_mistaken_property() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 1);
+    let call = |line: &str| super::call_at(&broker, line).input(b"a\n\nb\n");
+
+    super::run_ok(call("ottla produce t")).await;
+    assert_eq!(log(&broker, "t", 0), ["0 [] - 'a'", "1 [] - 'b'"]);
+
+    let mistake = "--topic t --reader-property pars.key=true";
+    let refused = call(&format!("ottla produce {mistake}")).transcript().await;
+    assert!(refused.contains("did you mean parse.key?"), "{refused}");
+
+    super::run_ok(call(&format!("kafka-console-producer {mistake}"))).await;
+    assert_eq!(
+        log(&broker, "t", 0)[2..],
+        ["2 [] - 'a'", "3 [] - ''", "4 [] - 'b'"]
+    );
 }
 
 #[tokio::test]

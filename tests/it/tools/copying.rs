@@ -52,12 +52,7 @@ async fn a_copy_keeps_its_records_as_long_as_the_original() {
             .contains("cleanup.policy=compact")
     );
 
-    let said = copy("week").transcript().await;
-    assert_eq!(
-        said.matches("older than its retention.ms").count(),
-        1,
-        "{said}"
-    );
+    assert_fails(copy("week"), "older than its retention.ms").await;
 }
 
 #[tokio::test]

@@ -45,33 +45,63 @@ async fn create_with_keys(broker: &Broker, topic: &str, keys: &[(&str, i32)]) {
     .await;
 }
 
-#[tokio::test]
-async fn tombstones_that_miss_are_reported_with_the_partitioner_that_fits() {
-    let broker = Broker::start();
-    for (name, keys) in [("crc32", CRC32), ("fnv1a", FNV1A)] {
-        create_with_keys(&broker, name, &keys).await;
-        let latest = || call_at(&broker, &format!("ottla consume {name} --latest"));
-
-        // The misplaced tombstones of the first run must not change the advice of the second.
-        for _ in 0..2 {
-            let said = stderr(produce(&broker, &format!("{name} --tombstone"), "a\nu1\n")).await;
-            assert!(
-                said.contains(&format!("with --partitioner {name},")),
-                "{said}"
-            );
-        }
-        assert_eq!(run_ok(latest()).await.lines().count(), 4);
-        assert!(stderr(latest()).await.contains("some keys are not deleted"));
-
-        let arguments = format!("{name} --tombstone --partitioner {name}");
-        assert_eq!(stderr(produce(&broker, &arguments, KEYS)).await, "");
-        assert_eq!(run_ok(latest()).await, "");
-        assert_eq!(stderr(latest()).await, "");
-    }
+/// Returns the partitions of the records that these flags send.
+async fn partitions(broker: &Broker, arguments: &str, input: &str) -> String {
+    let arguments = format!("{arguments} --print-offsets");
+    let printed = run_ok(produce(broker, &arguments, input)).await;
+    let partitions = printed.lines().filter_map(|line| line.split(':').nth(1));
+    partitions.collect()
 }
 
 #[tokio::test]
-async fn tombstones_that_fit_cause_no_warning() {
+async fn keys_follow_the_partitioner_that_fits_the_topic() {
+    let broker = Broker::start();
+    for (name, keys) in [("crc32", CRC32), ("fnv1a", FNV1A)] {
+        // The last key is new to the topic.
+        create_with_keys(&broker, name, &keys[..3]).await;
+        let expected = String::from_iter(keys.map(|(_, partition)| partition.to_string()));
+
+        let parsed = "--reader-property parse.key=true --reader-property key.separator=,";
+        for flags in ["-f %k,%s", parsed] {
+            let lines = KEYS.replace('\n', ",w\n");
+            run_ok(produce(&broker, &format!("{name} {flags}"), &lines)).await;
+        }
+        let tombstones = partitions(&broker, &format!("{name} --tombstone"), KEYS).await;
+        assert_eq!(tombstones, expected);
+
+        let placed = consume(&broker, &format!("{name} --format %k,%p\\n")).await;
+        assert_eq!(BTreeSet::from_iter(placed.lines()).len(), 4, "{placed}");
+    }
+
+    // Java's partitioner puts this key in partition 4.
+    create_with_keys(&broker, "t", &CRC32).await;
+    let chosen = partitions(&broker, "t -k a --partitioner murmur2", "v").await;
+    assert_eq!(chosen, "4");
+    let kafkas = "kafka-console-producer --topic t --key a --print-offsets";
+    assert_eq!(
+        run_ok(call_at(&broker, kafkas).input(b"v")).await,
+        "t:4:1\n"
+    );
+}
+
+#[tokio::test]
+async fn latest_reports_tombstones_that_have_missed() {
+    let broker = Broker::start();
+    create_with_keys(&broker, "t", &CRC32).await;
+    let latest = || call_at(&broker, "ottla consume t --latest");
+
+    let misplaced = produce(&broker, "t --tombstone --partitioner murmur2", "a\nu1\n");
+    run_ok(misplaced).await;
+    assert_eq!(run_ok(latest()).await.lines().count(), 4);
+    assert!(stderr(latest()).await.contains("some keys are not deleted"));
+
+    assert_eq!(stderr(produce(&broker, "t --tombstone", KEYS)).await, "");
+    assert_eq!(run_ok(latest()).await, "");
+    assert_eq!(stderr(latest()).await, "");
+}
+
+#[tokio::test]
+async fn a_tombstone_is_sent_once_if_that_is_known_to_suffice() {
     let broker = Broker::start();
     for (topic, partitions) in [("empty", 6), ("one", 1), ("java", 6), ("keyless", 6)] {
         broker.connect().create_topic(topic, partitions);
@@ -107,34 +137,56 @@ async fn tombstones_that_fit_cause_no_warning() {
         "crc32 -X partitioner=consistent_random",
         "new --create",
     ] {
-        let call = produce(&broker, &format!("{arguments} --tombstone -k a"), "");
-        assert_eq!(stderr(call).await, "", "{arguments}");
+        let sent = partitions(&broker, &format!("{arguments} --tombstone -k a"), "").await;
+        assert_eq!(sent.len(), 1, "{arguments}");
     }
 }
 
 #[tokio::test]
-async fn no_partitioner_is_recommended_after_partitions_were_added() {
+async fn no_old_value_survives_after_partitions_were_added() {
     let broker = Broker::start();
-    broker.connect().create_topic("t", 2);
-    let lines: Vec<String> = (0..500).map(|key| format!("{key},v\n")).collect();
-    run_ok(produce(&broker, "t -f %k,%s", &lines.concat())).await;
-    run_ok(call_at(
-        &broker,
-        "kafka-topics --alter --topic t --partitions 5",
-    ))
-    .await;
+    for (topic, policy, count) in [
+        ("events", "delete", 500),
+        ("small", "compact", 20),
+        ("large", "compact", 500),
+    ] {
+        broker
+            .connect()
+            .create_topic_with(topic, 2, &[("cleanup.policy", policy)]);
+        let send = |flags: &str| {
+            produce(
+                &broker,
+                &format!("{topic} -f %k:%s{flags}"),
+                &keyed_lines(0, count),
+            )
+        };
+        run_ok(send("")).await;
+        let alter = format!("kafka-topics --alter --topic {topic} --partitions 5 --yes");
+        run_ok(call_at(&broker, &alter)).await;
 
-    let said = stderr(produce(&broker, "t --tombstone -k 7", "")).await;
-    assert!(
-        said.contains("of 400 sampled keys") && said.contains("no partitioner fits"),
-        "{said}"
-    );
-    let shown = consume(&broker, "t --verbose --key 7").await;
-    assert!(shown.contains("key: 7\nv\n"), "{shown}");
+        let shown = consume(&broker, &format!("{topic} --verbose --key k7")).await;
+        assert!(shown.contains("key: k7\nv\n"), "{shown}");
+
+        // Only a sample of the whole topic shows where each key is.
+        let keys = format!("{topic} --format %k,%p\\n");
+        if topic == "large" {
+            assert_fails(send(""), "(nothing was sent); delete the keys with").await;
+        } else {
+            assert_eq!(stderr(send("")).await, "");
+            let places = consume(&broker, &keys).await;
+            let is_split = BTreeSet::from_iter(places.lines()).len() > count;
+            assert_eq!(is_split, topic == "events");
+        }
+
+        let delete = format!("kafka-console-producer --topic {topic} --tombstone --key k7");
+        let printed = run_ok(call_at(&broker, &format!("{delete} --print-offsets"))).await;
+        assert_eq!(printed.lines().count(), 5, "{topic}");
+        run_ok(send(" --partitioner murmur2")).await;
+    }
 }
 
 #[tokio::test]
-async fn tombstones_need_no_permission_to_read() {
+async fn keys_need_no_permission_to_read() {
     let broker = Broker::with_properties(&[
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "allow.everyone.if.no.acl.found=true",
@@ -147,7 +199,8 @@ async fn tombstones_need_no_permission_to_read() {
     .await;
 
     assert_fails(call_at(&broker, "ottla consume t"), "uthoriz").await;
-    assert_eq!(stderr(produce(&broker, "t --tombstone", KEYS)).await, "");
+    assert_eq!(stderr(produce(&broker, "t -k a", "v")).await, "");
+    assert_eq!(partitions(&broker, "t --tombstone", "a").await, "012345");
 }
 
 #[tokio::test]
@@ -282,10 +335,13 @@ async fn offsets_are_printed_in_input_order() {
 
     // The record that is too large has no line.
     let input = format!("2,v\n2,{}\n2,v\n", "x".repeat(500));
-    let output = send("--output json --timestamp 5 -X max.request.size=300", "")
-        .piped_input(input.as_bytes())
-        .output()
-        .await;
+    let output = send(
+        "--output json --timestamp 5 --allow-cleanup -X max.request.size=300",
+        "",
+    )
+    .piped_input(input.as_bytes())
+    .output()
+    .await;
     let objects: Vec<Value> = serde_json::Deserializer::from_slice(&output.stdout)
         .into_iter()
         .map(|object| object.expect("JSON"))
@@ -374,22 +430,17 @@ async fn an_import_that_would_split_keys_sends_nothing_and_its_advice_works() {
         let import =
             |more: &str| produce(&broker, &format!("{topic} --input json{more}"), &letters);
 
-        let advice = format!(
-            "(nothing was sent); add --repartition{flags} to let keys choose the partitions, or \
-             --keep-partitions"
-        );
-        assert_fails(import(""), &advice).await;
-        assert_fails(import("").piped_input(letters.as_bytes()), &advice).await;
-        assert_fails(import(" --dry-run"), &advice).await;
-        if !flags.is_empty() {
-            assert_fails(import(" --repartition"), "add --partitioner crc32").await;
-        }
+        let advice = "(nothing was sent); add --repartition to let keys choose the partitions, or \
+                      --keep-partitions";
+        assert_fails(import(""), advice).await;
+        assert_fails(import("").piped_input(letters.as_bytes()), advice).await;
+        assert_fails(import(" --dry-run"), advice).await;
         assert_eq!(
             consume(&broker, topic).await.lines().count(),
             before.lines().count()
         );
 
-        assert_eq!(stderr(import(&format!(" --repartition{flags}"))).await, "");
+        assert_eq!(stderr(import(" --repartition")).await, "");
         let placed = consume(&broker, &format!("{topic} --format %k,%p\\n")).await;
         assert_eq!(placed.lines().count(), count + 20);
         assert_eq!(BTreeSet::from_iter(placed.lines()).len(), count);
@@ -420,18 +471,19 @@ async fn an_import_that_splits_no_key_is_sent() {
         let call = produce(&broker, &format!("{topic} --input json"), input);
         assert_eq!(stderr(call).await, "", "{topic}");
     }
+}
 
-    // These topics lack the keys, so only later records would split them.
+#[tokio::test]
+async fn an_import_is_refused_if_later_records_would_split_its_keys() {
+    let broker = Broker::start();
+    export_of(&broker, "java", 4, "", &keyed_lines(0, 50)).await;
+    broker.connect().create_topic("empty", 4);
     let others = export_of(&broker, "one", 1, "", &keyed_lines(100, 20)).await;
-    broker.connect().create_topic("new", 4);
-    for topic in ["java", "new"] {
-        let said = stderr(produce(&broker, &format!("{topic} --input json"), &others)).await;
-        assert!(
-            said.contains("add --repartition") && said.lines().count() == 1,
-            "{said}"
-        );
+
+    for topic in ["java", "empty"] {
+        let import = produce(&broker, &format!("{topic} --input json"), &others);
+        assert_fails(import, "(nothing was sent); add --repartition").await;
     }
-    assert_eq!(consume(&broker, "new -p 0").await.lines().count(), 20);
 }
 
 #[tokio::test]

@@ -45,18 +45,39 @@ async fn await_values(broker: &Broker, expected: &[&str]) {
 
 #[tokio::test]
 async fn pasted_lines_are_shown_and_sent_without_another_key() {
-    for line in ["kafka-console-producer --topic t", "ottla produce t"] {
+    for (line, sent) in [
+        (
+            "kafka-console-producer --topic t",
+            &["one", "Olá", "", "😀", "five"][..],
+        ),
+        ("ottla produce t", &["one", "Olá", "😀", "five"]),
+    ] {
         let broker = broker();
         let mut screen = prompt(&broker, line).await;
         screen.keys("one\rOlá\r\r😀\r\n\x1b[200~five\runfinished\x1b[201~");
         screen
             .shows(&[" >one \n >Olá \n > \n >😀 \n >five \n >unfinished \n"])
             .await;
-        await_values(&broker, &["one", "Olá", "", "😀", "five"]).await;
+        await_values(&broker, sent).await;
         screen.keys(&format!("\r{UP}!\rlast\x04\x04"));
         assert_eq!(screen.ends().await, Some(0));
-        assert_eq!(values(&broker)[5..], ["unfinished", "unfinished!", "last"]);
+        assert_eq!(
+            values(&broker)[sent.len()..],
+            ["unfinished", "unfinished!", "last"]
+        );
     }
+}
+
+#[tokio::test]
+async fn pasted_lines_without_keys_stay_together_as_in_a_pipe() {
+    let broker = broker();
+    broker.connect().create_topic("three", 3);
+    let mut screen = prompt(&broker, "ottla produce three").await;
+    screen.keys("1\r2\r3\r4\r\x04");
+    assert_eq!(screen.ends().await, Some(0));
+
+    let read = super::call_at(&broker, "ottla consume three");
+    assert_eq!(super::run_ok(read).await, "1\n2\n3\n4\n");
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Tests `ottla produce --create` on brokers that do not auto-create topics.
+//! Tests which topics `ottla produce` creates, and that they keep its records.
 
 use test_support::broker::Broker;
 
@@ -30,4 +30,44 @@ async fn a_refused_creation_is_reported_with_its_cause() {
 
     run_ok(call_at(&broker, "ottla topics create t -r 1")).await;
     run_ok(produce()).await;
+}
+
+#[tokio::test]
+async fn records_past_retention_are_refused_and_each_advice_works() {
+    let broker = Broker::start();
+    let export = br#"{"topic":"elsewhere","partition":0,"value":"new"}
+{"topic":"elsewhere","partition":2,"timestamp":1000,"value":"old"}
+"#;
+    let import = |flags: &str| call_at(&broker, &format!("ottla produce --input json {flags}"));
+
+    let advice = "(nothing was sent); add --config retention.ms=-1 to keep such records";
+    assert_fails(import("t --create").input(export), advice).await;
+    assert_fails(import("t --create").piped_input(export), advice).await;
+    assert_fails(import("t --create --dry-run").input(export), advice).await;
+    assert_eq!(run_ok(call_at(&broker, "ottla topics list")).await, "");
+
+    run_ok(import("t --create --config retention.ms=-1").piped_input(export)).await;
+    assert_eq!(
+        run_ok(call_at(&broker, "ottla consume t -p 2")).await,
+        "old\n"
+    );
+
+    broker.connect().create_topic("week", 3);
+    let old = |flags: &str| {
+        call_at(
+            &broker,
+            &format!("ottla produce week --timestamp -8d{flags}"),
+        )
+        .input(b"a\n")
+    };
+    assert_fails(old(""), "'ottla configs set topic week retention.ms=-1").await;
+    assert_eq!(run_ok(call_at(&broker, "ottla consume week")).await, "");
+
+    run_ok(old(" --allow-cleanup")).await;
+    run_ok(call_at(
+        &broker,
+        "ottla configs set topic week retention.ms=-1",
+    ))
+    .await;
+    run_ok(old("")).await;
 }

@@ -16,6 +16,7 @@ pub mod placement;
 pub mod produce;
 pub mod reassignment;
 pub mod risks;
+pub mod routing;
 pub mod scan;
 pub mod schemas;
 pub mod topics;

@@ -7,13 +7,13 @@
 //! the order in which records are added does not matter.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use ottla_client_core::admin::{Admin, IsolationLevel, OffsetSpec};
 use ottla_client_core::cluster::{AutoCreate, Cluster};
 use ottla_client_core::{
-    ClientError, ErrorCode, KeyHash, KeyPartitioner, PeekRequest, TopicPartition, peek,
-    with_latency_allowance,
+    ClientError, ErrorCode, KeyHash, PeekRequest, TopicPartition, peek, with_latency_allowance,
 };
 use tokio::time::timeout;
 
@@ -144,45 +144,46 @@ impl KeySample {
         };
         let (starts, ends) = tokio::join!(list(OffsetSpec::Earliest), list(OffsetSpec::Latest));
 
-        let mut unread_offsets = 0;
-        let mut oldest = Vec::new();
-        let mut newest = Vec::new();
+        let mut unread = BTreeMap::new();
+        let mut is_each_partition_read = starts.len() == self.partition_count;
         for ((partition, start), end) in starts.into_iter().zip(ends.into_values()) {
-            let start = start?.offset;
-            let end = end?.offset;
-            unread_offsets += end - start;
-            if start >= end || oldest.len() == MAX_PARTITIONS {
+            let offsets = start?.offset..end?.offset;
+            if offsets.is_empty() {
                 continue;
             }
 
-            let request = |offset| PeekRequest {
-                partition: partition.partition,
-                offset,
-                max_bytes: FETCH_BYTES,
-            };
-            oldest.push(request(start));
-            if end - OFFSETS_PER_END > start {
-                newest.push(request(
-                    (end - OFFSETS_PER_END).max(start + OFFSETS_PER_END),
-                ));
+            if unread.len() < MAX_PARTITIONS {
+                unread.insert(partition.partition, offsets);
+            } else {
+                is_each_partition_read = false;
             }
         }
 
-        unread_offsets -= self.fetch(cluster, topic, oldest).await?;
-        unread_offsets -= self.fetch(cluster, topic, newest).await?;
-        self.is_complete = unread_offsets <= 0;
+        let oldest = |offsets: &Range<i64>| offsets.start;
+        let newest = |offsets: &Range<i64>| offsets.start.max(offsets.end - OFFSETS_PER_END);
+        self.fetch(cluster, topic, &mut unread, oldest).await?;
+        self.fetch(cluster, topic, &mut unread, newest).await?;
+
+        self.is_complete = is_each_partition_read && unread.is_empty();
         Ok(())
     }
 
-    /// Adds the records of one fetch from each of the `wanted` partitions, and returns their count.
+    /// Adds the records of one fetch from each partition, at the offset that `choose` picks among
+    /// its `unread` ones. Removes the partitions of which nothing is left to read.
     async fn fetch(
         &mut self,
         cluster: &Cluster,
         topic: &str,
-        mut wanted: Vec<PeekRequest>,
-    ) -> Result<i64, ClientError> {
+        unread: &mut BTreeMap<i32, Range<i64>>,
+        choose: fn(&Range<i64>) -> i64,
+    ) -> Result<(), ClientError> {
         let max_bytes = MAX_PARTITIONS * FETCH_BYTES;
-        let mut count = 0;
+        let request = |(partition, offsets): (&i32, &Range<i64>)| PeekRequest {
+            partition: *partition,
+            offset: choose(offsets),
+            max_bytes: FETCH_BYTES,
+        };
+        let mut wanted: Vec<PeekRequest> = unread.iter().map(request).collect();
 
         // Each round returns at least one partition.
         while !wanted.is_empty() {
@@ -204,14 +205,21 @@ impl KeySample {
                 let records = std::iter::from_fn(|| batches.next_record().ok()?)
                     .skip_while(|record| record.offset < first_offset);
                 for record in records.take(OFFSETS_PER_END as usize) {
-                    count += 1;
                     if let Some(key) = &record.key {
                         self.add(key, partition, record.offset, record.value.is_some());
                     }
                 }
+
+                if let Some(offsets) = unread.get_mut(&partition)
+                    && offsets.start == first_offset
+                {
+                    offsets.start = batches.position().max(first_offset);
+                }
             }
         }
-        Ok(count)
+
+        unread.retain(|_, offsets| !offsets.is_empty());
+        Ok(())
     }
 
     /// Adds a record that was not aborted.
@@ -229,7 +237,7 @@ impl KeySample {
 
     /// Returns the partitions in which `key` has a value. A tombstone is no evidence, because it
     /// may be in the wrong partition itself.
-    fn partitions_of(&self, key: &[u8]) -> impl Iterator<Item = i32> {
+    pub(crate) fn partitions_of(&self, key: &[u8]) -> impl Iterator<Item = i32> {
         let partitions = self.keys.get(key).into_iter().flatten();
         partitions
             .filter(|(_, newest)| newest.has_value)
@@ -248,44 +256,40 @@ impl KeySample {
         self.places().count()
     }
 
-    /// Counts the keys that are not where `choose` puts them, given the number of partitions.
-    pub fn misplaced(&self, choose: impl Fn(&[u8], usize) -> Option<i32>) -> usize {
+    pub(crate) fn partition_count(&self) -> usize {
+        self.partition_count
+    }
+
+    pub(crate) fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    /// Counts the keys that are where `partitioner` puts them.
+    pub(crate) fn placed_by(&self, partitioner: Partitioner) -> usize {
+        let count = self.partition_count;
         self.places()
-            .filter(|(key, partition)| choose(key, self.partition_count) != Some(*partition))
+            .filter(|(key, partition)| partitioner.hash.partition(key, count) == *partition)
             .count()
     }
 
     /// Returns the partitioners that would have placed every sampled key where it is.
     pub fn fitting(&self) -> Vec<Partitioner> {
-        let fits = |partitioner: &Partitioner| {
-            self.misplaced(|key, count| Some(partitioner.hash.partition(key, count))) == 0
-        };
+        let fits = |partitioner: &Partitioner| self.placed_by(*partitioner) == self.key_count();
         Partitioner::ALL.into_iter().filter(fits).collect()
     }
 
-    /// Returns whether the sample is so large that no partitioner fits it by chance.
-    fn is_conclusive(&self) -> bool {
+    /// Returns whether the odds against a partitioner fitting by chance are at least `odds`.
+    pub(crate) fn has_odds_of(&self, odds: usize) -> bool {
         let keys = u32::try_from(self.key_count()).unwrap_or(u32::MAX);
-        self.partition_count.saturating_pow(keys) >= MIN_ODDS
+        self.partition_count.saturating_pow(keys) >= odds
     }
 
     /// Returns the partitioner that a new key should follow. Java's is the default, so it only has
     /// to fit, whereas another one also needs a conclusive sample.
     pub fn partitioner(&self) -> Option<Partitioner> {
         let first = *self.fitting().first()?;
-        (first == Partitioner::JAVA || self.is_conclusive()).then_some(first)
+        (first == Partitioner::JAVA || self.has_odds_of(MIN_ODDS)).then_some(first)
     }
-}
-
-/// A record that an import would put into another partition than the one in which its key belongs.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Conflict {
-    pub expected: i32,
-    pub chosen: i32,
-    /// The partitioner that would follow the topic best.
-    pub partitioner: Partitioner,
-    /// Whether the import itself splits the key. Otherwise only later records may do so.
-    pub splits_key: bool,
 }
 
 /// Compares the partitions of imported records with the keys of their target topic.
@@ -302,25 +306,20 @@ impl ImportCheck {
     pub fn new(sample: KeySample, has_smaller_source: bool) -> ImportCheck {
         ImportCheck {
             fitting: sample.fitting(),
-            is_conclusive: sample.is_conclusive(),
+            is_conclusive: sample.has_odds_of(MIN_ODDS),
             sample,
             has_smaller_source,
         }
     }
 
-    /// Checks a record that names its `partition`, or else is placed by `hashing`.
-    pub fn conflict(
-        &self,
-        key: &[u8],
-        partition: Option<i32>,
-        hashing: Option<KeyPartitioner>,
-    ) -> Option<Conflict> {
+    /// Returns the partition in which a key belongs, if that is known not to be the `chosen` one.
+    pub fn better_partition(&self, key: &[u8], chosen: i32) -> Option<i32> {
         let sample = &self.sample;
         let count = sample.partition_count;
         // A missing partition is another error, which the caller reports.
-        let chosen = partition
-            .or_else(|| hashing?.partition(Some(key), count))
-            .filter(|chosen| (*chosen as usize) < count)?;
+        if chosen as usize >= count {
+            return None;
+        }
 
         // An empty sample fits every partitioner, so any of them may have chosen the partition.
         let is_hashed_there = |one: &Partitioner| one.hash.partition(key, count) == chosen;
@@ -333,23 +332,15 @@ impl ImportCheck {
         let partitioner = *self.fitting.first().unwrap_or(&Partitioner::JAVA);
         let hashed = partitioner.hash.partition(key, count);
         let is_hashed = !self.fitting.is_empty();
+        let is_usual = Partitioner::ALL.iter().any(is_hashed_there);
 
-        let (expected, splits_key) = match sample.partitions_of(key).next() {
-            Some(found) if is_hashed => (found, true),
-            None if is_hashed && self.is_conclusive => (hashed, !sample.is_complete),
-            // No other partitioner is known to be better than the producer's.
-            _ if partition.is_none() => return None,
+        match sample.partitions_of(key).next() {
+            Some(found) if is_hashed || sample.is_complete => Some(found),
             // If partitions were added, no partitioner fits, and the key may be in both already.
-            Some(found) => (found, sample.is_complete),
-            None if self.has_smaller_source && hashed != chosen => (hashed, false),
-            None => return None,
-        };
-        Some(Conflict {
-            expected,
-            chosen,
-            partitioner,
-            splits_key,
-        })
+            Some(found) => (!is_usual).then_some(found),
+            None if is_hashed && self.is_conclusive => Some(hashed),
+            None => (self.has_smaller_source && !is_usual).then_some(hashed),
+        }
     }
 }
 
@@ -410,21 +401,12 @@ mod tests {
     }
 
     #[test]
-    fn an_import_splits_a_key_that_the_topic_has_or_may_have() {
-        let check = |key: &str, partition, is_complete| {
-            let sample = KeySample {
-                is_complete,
-                ..librdkafka_sample(10)
-            };
-            ImportCheck::new(sample, false)
-                .conflict(key.as_bytes(), Some(partition), None)
-                .map(|conflict| (conflict.expected, conflict.splits_key))
-        };
+    fn an_imported_key_belongs_where_the_topic_has_it_or_would_put_it() {
+        let check = ImportCheck::new(librdkafka_sample(10), false);
 
-        assert_eq!(check("user-0", 2, true), None);
-        assert_eq!(check("user-0", 1, true), Some((2, true)));
-        assert_eq!(check("user-10", 1, false), Some((4, true)));
-        assert_eq!(check("user-10", 1, true), Some((4, false)));
-        assert_eq!(check("user-0", 6, true), None, "the partition is missing");
+        assert_eq!(check.better_partition(b"user-0", 2), None);
+        assert_eq!(check.better_partition(b"user-0", 1), Some(2));
+        assert_eq!(check.better_partition(b"user-10", 1), Some(4));
+        assert_eq!(check.better_partition(b"user-0", 6), None, "it is missing");
     }
 }

@@ -1,5 +1,5 @@
-//! Lists what `KAFKA_CLI_COMPAT` changes in this tool. The other files read these settings instead
-//! of the variable. The session applies it to what all tools share, such as the form of errors.
+//! Lists what `KAFKA_CLI_COMPAT` and the name `ottla produce` change in this tool. The other files
+//! read these settings instead. The session applies what all tools share, such as the error format.
 
 /// The points in which this tool differs from Kafka's.
 #[derive(Clone, Copy, Debug)]
@@ -10,9 +10,10 @@ pub(super) struct Behavior {
     pub(super) always_splits_headers_by_regex: bool,
     /// Whether bytes that are not UTF-8 become U+FFFD instead of being sent as they are.
     pub(super) replaces_invalid_utf8: bool,
-    /// Whether lines are converted to plain UTF-8 if the input starts with a byte order mark. The
-    /// `.sh` names keep the bytes too.
+    /// Whether lines are converted to plain UTF-8 if the input starts with a byte order mark.
     pub(super) decodes_marked_text: bool,
+    /// Whether an empty line is skipped instead of being sent as an empty value.
+    pub(super) skips_empty_lines: bool,
     /// Whether to skip what text editors add to lines with fields: a byte order mark, and empty
     /// lines that do not parse.
     pub(super) skips_editor_artifacts: bool,
@@ -29,23 +30,27 @@ pub(super) struct Behavior {
     /// Whether to warn about unknown reader properties and input that seems to have another format,
     /// and to show the expected form of a line that lacks a separator.
     pub(super) explains_mistakes: bool,
+    /// Whether such a property is an error instead.
+    pub(super) refuses_mistakes: bool,
     /// Whether an undelivered record makes the exit code 1.
     pub(super) fails_if_undelivered: bool,
 }
 
 impl Behavior {
-    pub(super) fn new(compat: bool, is_script: bool) -> Behavior {
+    pub(super) fn new(compat: bool, is_short: bool) -> Behavior {
         Behavior {
             uses_kafka_defaults: compat,
             always_splits_headers_by_regex: compat,
             replaces_invalid_utf8: compat,
-            decodes_marked_text: !compat && !is_script,
+            decodes_marked_text: is_short,
+            skips_empty_lines: is_short,
             skips_editor_artifacts: !compat,
             checks_destination: !compat,
             validates_files: !compat,
             adapts_to_terminal: !compat,
             prints_deprecations_to_stdout: compat,
             explains_mistakes: !compat,
+            refuses_mistakes: is_short,
             fails_if_undelivered: !compat,
         }
     }

@@ -1,4 +1,4 @@
-//! Checks that the records' target topics and partitions exist.
+//! Checks that the records' target topics and partitions exist, and would keep the records.
 //!
 //! Invariant: predictable failures are reported before sending anything, to avoid partial copies.
 
@@ -59,8 +59,6 @@ pub(super) struct Destination<'a> {
     compacted: BTreeMap<String, bool>,
     /// The topics created by this run, to which partitions may be added.
     created: BTreeSet<String>,
-    /// The round-robin counter for partitioning interactively typed lines.
-    round_robin_counter: usize,
     /// How often a topic's metadata was not cached.
     lookups: usize,
 }
@@ -80,7 +78,6 @@ impl<'a> Destination<'a> {
             kept_since: BTreeMap::new(),
             compacted: BTreeMap::new(),
             created: BTreeSet::new(),
-            round_robin_counter: 0,
             lookups: 0,
         }
     }
@@ -89,6 +86,11 @@ impl<'a> Destination<'a> {
     pub(super) fn known_partition_count(&self) -> Option<usize> {
         let (topic, count) = self.known.as_ref()?;
         (!self.created.contains(topic)).then_some(*count as usize)
+    }
+
+    /// Returns whether this run has created the topic, or would do so.
+    pub(super) fn is_new(&self, topic: &str) -> bool {
+        self.created.contains(topic)
     }
 
     /// Returns whether the topic is known to be compacted, and so rejects records without a key.
@@ -120,6 +122,8 @@ impl<'a> Destination<'a> {
         pending: &PendingRecord<'_>,
     ) -> anyhow::Result<()> {
         let topic = pending.record.topic;
+        self.check_age(pending).await?;
+
         let mut count = match &self.known {
             Some((name, count)) if name == topic => *count,
             _ => self.find_or_create(session, pending).await?,
@@ -145,39 +149,58 @@ impl<'a> Destination<'a> {
         }
 
         self.known = Some((topic.to_owned(), count));
-        self.oldest = self.check_age(session, &pending.record).await;
+        self.oldest = self.check_age(pending).await?;
         Ok(())
     }
 
-    /// Warns once per topic if a record is already past retention. Returns the timestamp below
-    /// which later records must be checked.
-    async fn check_age(&mut self, session: &mut Session, record: &ProducerRecord<'_>) -> i64 {
-        let topic = record.topic;
-        let now = SystemClock::new().now_ms();
-        let timestamp = record.timestamp.unwrap_or(now);
+    /// Refuses a record that is already past its topic's retention, without creating that topic.
+    /// Returns the timestamp below which later records must be checked.
+    pub(super) async fn check_age(&mut self, pending: &PendingRecord<'_>) -> anyhow::Result<i64> {
+        if self.request.allows_cleanup {
+            return Ok(i64::MIN);
+        }
 
-        let mut cutoff_ms = match self.kept_since.get(topic) {
-            Some(cutoff_ms) => *cutoff_ms,
-            None if timestamp >= now - RETENTION_CHECK_AGE_MS => {
-                return now - RETENTION_CHECK_AGE_MS;
-            }
-            None => produce::retention_ms(&self.admin(), topic)
-                .await
-                .map_or(i64::MIN, |ms| now.saturating_sub(ms)),
+        let topic = pending.record.topic;
+        let now = SystemClock::new().now_ms();
+        let timestamp = pending.record.timestamp.unwrap_or(now);
+        let known_cutoff = self.kept_since.get(topic).copied();
+        let safe_since = known_cutoff.unwrap_or(now - RETENTION_CHECK_AGE_MS);
+        if timestamp >= safe_since {
+            return Ok(safe_since);
+        }
+
+        let admin = self.admin();
+        let exists = self.exists(topic).await?;
+        let retention_ms = if exists {
+            produce::retention_ms(&admin, topic).await
+        } else {
+            let given = &self.request.topic_configs;
+            produce::planned_retention_ms(&admin, topic, pending.exported_from, given).await
         };
 
-        if timestamp < cutoff_ms {
-            session.warn(format_args!(
-                "topic '{topic}' will soon delete the record of {}, which is older than its \
-                 retention.ms; to keep such records, set retention.ms=-1 and send them again",
-                time::utc_text(timestamp)
-            ));
-            // No timestamp is below this cutoff, so the warning is not repeated.
-            cutoff_ms = i64::MIN;
+        let cutoff_ms = retention_ms.map_or(i64::MIN, |ms| now.saturating_sub(ms));
+        if let Some(retention_ms) = retention_ms.filter(|_| timestamp < cutoff_ms) {
+            let remedy = match (exists, self.request.suggests_short_commands) {
+                (false, _) => "add --config retention.ms=-1".to_owned(),
+                (true, true) => format!("run 'ottla configs set topic {topic} retention.ms=-1'"),
+                (true, false) => {
+                    format!(
+                        "run 'kafka-configs --alter --topic {topic} --add-config retention.ms=-1'"
+                    )
+                }
+            };
+            let problem = format!(
+                "topic '{topic}' would delete the record of {}, which is older than its \
+                 retention.ms={retention_ms} ({})",
+                time::utc_text(timestamp),
+                sent_so_far(pending.sent)
+            );
+            let advice = format!("{remedy} to keep such records, or add --allow-cleanup");
+            return Err(Failure::new(problem).advise(advice).into());
         }
 
         self.kept_since.insert(topic.to_owned(), cutoff_ms);
-        cutoff_ms
+        Ok(cutoff_ms)
     }
 
     fn admin(&self) -> Admin {
@@ -229,10 +252,12 @@ impl<'a> Destination<'a> {
         }
 
         // An internal topic needs the settings that only its coordinator gives it.
-        let creates_topic = self.request.missing_topic == MissingTopic::Create;
+        let configs = &self.request.topic_configs;
+        let creates_topic =
+            self.request.missing_topic == MissingTopic::Create || !configs.is_empty();
         if !exists && creates_topic && !topic_name::is_internal(topic) {
             retry_notices::ignore(RetryKind::MissingTopic);
-            Box::pin(produce::create_topic(self.producer, topic))
+            Box::pin(produce::create_topic(self.producer, topic, configs))
                 .await
                 .with_context(|| format!("cannot create topic '{topic}'"))?;
         }
@@ -263,6 +288,8 @@ impl<'a> Destination<'a> {
 
         // The brokers have just created the topic, so it may be adapted to the records.
         self.created.insert(topic.to_owned());
+        // The planned retention was the controller's default, and the brokers may have another.
+        self.kept_since.remove(topic);
         if let Some(source) = pending.exported_from
             && source != topic
         {
@@ -299,7 +326,8 @@ impl<'a> Destination<'a> {
         topic: &str,
     ) -> Result<(), Failure> {
         let admin = self.admin();
-        let copied = produce::copy_configs(&admin, source, topic).await;
+        let given = &self.request.topic_configs;
+        let copied = produce::copy_configs(&admin, source, topic, given).await;
         let changes = copied.map_err(|error| {
             let tool = if self.request.suggests_short_commands {
                 "'ottla configs set'"
@@ -386,23 +414,6 @@ impl<'a> Destination<'a> {
             .await;
         self.producer.cluster().forget_topic(topic);
         Ok(())
-    }
-
-    /// Picks a partition for a typed line, round-robin among those with a leader.
-    pub(super) fn round_robin(&mut self, topic: &str) -> Option<i32> {
-        let metadata = self.producer.cluster().metadata();
-        let partitions = &metadata.topic(topic)?.partitions;
-        let with_leader: Vec<i32> = partitions
-            .iter()
-            .filter(|info| info.leader.is_some())
-            .map(|info| info.partition)
-            .collect();
-
-        let partition = with_leader
-            .get(self.round_robin_counter % with_leader.len().max(1))
-            .copied();
-        self.round_robin_counter += 1;
-        partition
     }
 }
 

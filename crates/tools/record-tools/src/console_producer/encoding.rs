@@ -3,6 +3,7 @@
 //! Invariant: a schema is registered only when a valid record is about to be sent, so running with
 //! the wrong file leaves the registry unchanged.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anyhow::Context;
@@ -11,8 +12,8 @@ use ottla_cli::session::Session;
 use ottla_client_core::producer::ProducerRecord;
 use ottla_schema::{Schema, SchemaType};
 use ottla_serdes_core::{
-    Encoder, Framed, LocalSchema, NoWriteRules, Part, PublishMode, References, RegisteredSchema,
-    Registry, SchemaId, SchemaText, SerdesError, SubjectNameStrategy, Version, subject_name,
+    Encoder, LocalSchema, NoWriteRules, Part, PublishMode, References, RegisteredSchema, Registry,
+    SchemaId, SchemaText, SerdesError, SubjectNameStrategy, Version, subject_name,
 };
 use ottla_wire::protocol::batch::RecordHeader;
 
@@ -29,9 +30,12 @@ pub(super) struct RecordEncoder<'a> {
     loaded: [Option<LocalSchema>; 2],
     /// The key and value schemas that have no registry id yet.
     unpublished: [Option<UnregisteredSchema>; 2],
-    /// Whether the current key was exported as raw bytes, and so must be imported unchanged.
-    pub(super) is_current_key_raw: bool,
-    has_warned_of_raw_key: bool,
+    /// Whether the current key and value were exported as bytes, and so are imported unchanged.
+    pub(super) is_current_raw: [bool; 2],
+    /// Whether the subject depends on a topic that each line names.
+    lacks_topic: [bool; 2],
+    /// The topics of such lines that are known to have no subject.
+    plain_topics: BTreeSet<String>,
 }
 
 struct UnregisteredSchema {
@@ -61,57 +65,123 @@ impl EncodedParts {
 }
 
 impl<'a> RecordEncoder<'a> {
+    /// Returns an encoder that has loaded no schema yet.
+    pub(super) fn new(schemas: &'a Schemas) -> RecordEncoder<'a> {
+        RecordEncoder {
+            schemas,
+            encoders: [None, None],
+            loaded: [None, None],
+            unpublished: [None, None],
+            is_current_raw: [false; 2],
+            lacks_topic: [false; 2],
+            plain_topics: BTreeSet::new(),
+        }
+    }
+
     /// Loads the schemas without registering any. Returns `None` if there is nothing to encode.
     pub(super) async fn load_schemas(
         session: &mut Session,
         schemas: &'a Schemas,
         topic: Option<&str>,
     ) -> anyhow::Result<Option<RecordEncoder<'a>>> {
-        let mut record_encoder = RecordEncoder {
+        let mut encoder = RecordEncoder::new(schemas);
+        for (index, choice) in schemas.choices.iter().enumerate() {
+            match choice {
+                Some(choice) if choice.is_on_demand => {}
+                Some(choice) if choice.is_optional && topic.is_none() => {
+                    encoder.lacks_topic[index] = true;
+                }
+                _ => encoder.load(session, index, topic).await?,
+            }
+        }
+
+        let is_needed = encoder.has_schema().contains(&true)
+            || encoder.lacks_topic.contains(&true)
+            || schemas.serializers.iter().any(Option::is_some);
+        Ok(is_needed.then_some(encoder))
+    }
+
+    fn resolver<'t>(&self, index: usize, topic: Option<&'t str>) -> Option<SchemaResolver<'t>>
+    where
+        'a: 't,
+    {
+        let schemas = self.schemas;
+        Some(SchemaResolver {
             schemas,
-            encoders: [None, None],
-            loaded: [None, None],
-            unpublished: [None, None],
-            is_current_key_raw: false,
-            has_warned_of_raw_key: false,
+            choice: schemas.choices[index].as_ref()?,
+            part: PARTS[index],
+            topic,
+        })
+    }
+
+    /// Loads the schema of the keys or of the values, if they have one.
+    pub(super) async fn load(
+        &mut self,
+        session: &mut Session,
+        index: usize,
+        topic: Option<&str>,
+    ) -> anyhow::Result<()> {
+        let Some(resolver) = self.resolver(index, topic) else {
+            return Ok(());
         };
+        let part = resolver.part.name();
 
-        for (index, part) in PARTS.into_iter().enumerate() {
-            let Some(choice) = &schemas.choices[index] else {
-                continue;
+        if resolver.choice.is_optional {
+            let Some(subject) = resolver.existing_subject().await? else {
+                return Ok(());
             };
-            let resolver = SchemaResolver {
-                schemas,
-                choice,
-                part,
-                topic,
-            };
-            if choice.is_optional && !resolver.should_use_default_subject(session).await? {
-                continue;
-            }
 
-            let (encoder, schema, unpublished) = resolver.encoder().await?;
-            if let Some(warning) = encoder.warning().filter(|_| !session.quiet()) {
-                session.warn(warning);
-            }
-            record_encoder.encoders[index] = Some(encoder);
-            record_encoder.loaded[index] = Some(schema);
-            record_encoder.unpublished[index] = unpublished;
-
-            if matches!(choice.id_mode, SchemaIdMode::Bare)
-                && schemas.registry.is_none()
-                && !session.quiet()
-            {
+            let registry = registry(self.schemas)?;
+            if registry.is_discovered() && session.terminals.stderr && !session.quiet() {
                 session.warn(format_args!(
-                    "the {}s are written without a schema id, so their readers need the same file",
-                    part.name()
+                    "the {part}s are encoded by subject {subject} of the schema registry at {}",
+                    registry.url()
                 ));
             }
         }
 
-        let is_needed = record_encoder.has_schema().contains(&true)
-            || schemas.serializers.iter().any(Option::is_some);
-        Ok(is_needed.then_some(record_encoder))
+        let (encoder, schema, unpublished) = resolver.encoder().await?;
+        if let Some(warning) = encoder.warning().filter(|_| !session.quiet()) {
+            session.warn(warning);
+        }
+        self.encoders[index] = Some(encoder);
+        self.loaded[index] = Some(schema);
+        self.unpublished[index] = unpublished;
+
+        if matches!(resolver.choice.id_mode, SchemaIdMode::Bare)
+            && self.schemas.registry.is_none()
+            && !session.quiet()
+        {
+            session.warn(format_args!(
+                "the {part}s are written without a schema id, so their readers need the same file"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns whether [`RecordEncoder::refuse_subjects`] has yet to check this topic.
+    pub(super) fn needs_check_of(&self, topic: &str) -> bool {
+        self.lacks_topic.contains(&true) && !self.plain_topics.contains(topic)
+    }
+
+    /// Fails if a topic that a line names has a subject, because one schema serves all lines.
+    pub(super) async fn refuse_subjects(&mut self, topic: &str) -> anyhow::Result<()> {
+        for index in [0, 1] {
+            if self.lacks_topic[index]
+                && let Some(resolver) = self.resolver(index, Some(topic))
+                && let Some(subject) = resolver.existing_subject().await?
+            {
+                let problem = format!("topic '{topic}' has the subject {subject}");
+                let advice = format!(
+                    "to encode its records, name that topic instead of using %t; {}",
+                    unencoded_advice(resolver.part)
+                );
+                return Err(Failure::new(problem).advise(advice).into());
+            }
+        }
+
+        self.plain_topics.insert(topic.to_owned());
+        Ok(())
     }
 
     /// Returns whether the key and the value are JSON to be encoded with a schema.
@@ -123,32 +193,9 @@ impl<'a> RecordEncoder<'a> {
         self.loaded.each_ref().map(Option::as_ref)
     }
 
-    /// Returns whether the key schema was auto-detected rather than specified by the user.
-    pub(super) fn has_found_key_schema(&self) -> bool {
-        self.encoders[0].is_some()
-            && self.schemas.choices[0]
-                .as_ref()
-                .is_some_and(|choice| choice.is_optional)
-    }
-
-    /// Warns once if a key is sent without a schema id although the topic has a key subject.
-    pub(super) fn warn_if_key_unencoded(
-        &mut self,
-        session: &mut Session,
-        record: &ProducerRecord<'_>,
-        line: u64,
-    ) {
-        let lacks_id = |key: &[u8]| Framed::read(Part::Key, record.headers, key).is_none();
-        if self.is_current_key_raw
-            && !self.has_warned_of_raw_key
-            && record.key.is_some_and(lacks_id)
-        {
-            self.has_warned_of_raw_key = true;
-            session.warn(format_args!(
-                "line {line}: keys that were exported without a schema are sent as they are, \
-                 although the topic has a key schema"
-            ));
-        }
+    /// Returns whether encoded keys have their final bytes, which include their schema's id.
+    pub(super) fn knows_keys(&self) -> bool {
+        self.unpublished[0].is_none()
     }
 
     /// Makes [`RecordEncoder::encode`] leave the registry unchanged. A schema that is not
@@ -213,6 +260,7 @@ impl<'a> RecordEncoder<'a> {
         for (index, bytes) in [record.key, record.value].into_iter().enumerate() {
             if encoded.is_ok()
                 && bytes.is_some()
+                && !self.is_current_raw[index]
                 && let (Some(unpublished), Some(choice)) =
                     (self.unpublished[index].take(), &self.schemas.choices[index])
             {
@@ -250,15 +298,15 @@ impl<'a> RecordEncoder<'a> {
         for (index, bytes) in [record.key, record.value].into_iter().enumerate() {
             let Some(bytes) = bytes else { continue };
             let part = PARTS[index];
-            let has_detected_key_schema = part == Part::Key && self.has_found_key_schema();
-            if has_detected_key_schema && self.is_current_key_raw {
-                continue;
-            }
+            let choice = self.schemas.choices[index].as_ref();
+            let is_implied = choice.is_some_and(|choice| choice.is_optional);
 
             let mistake = |reason: String| {
-                let failure = Failure::new(format!("{}: the {} {reason}", place(), part.name()));
-                if has_detected_key_schema {
-                    failure.advise("the topic has a key schema; --plain-keys sends keys unencoded")
+                let name = part.name();
+                let failure = Failure::new(format!("{}: the {name} {reason}", place()));
+                if is_implied {
+                    let advice = unencoded_advice(part);
+                    failure.advise(format!("the topic has a {name} schema; {advice}"))
                 } else {
                     failure
                 }
@@ -270,12 +318,13 @@ impl<'a> RecordEncoder<'a> {
                 encoded.parts[index] = Some(serialized);
             }
 
-            let Some(encoder) = &self.encoders[index] else {
+            let encoder = self.encoders[index].as_ref();
+            let Some(encoder) = encoder.filter(|_| !self.is_current_raw[index]) else {
                 continue;
             };
             let text = std::str::from_utf8(bytes).map_err(|_| {
                 let failure = mistake("is not UTF-8".to_owned());
-                if has_detected_key_schema {
+                if is_implied {
                     failure
                 } else {
                     failure.advise("save the input as UTF-8, or name its encoding with --encoding")
@@ -302,6 +351,13 @@ impl<'a> RecordEncoder<'a> {
     }
 }
 
+fn unencoded_advice(part: Part) -> &'static str {
+    match part {
+        Part::Key => "--plain-keys sends keys unencoded",
+        _ => "--value-serializer string sends values unencoded",
+    }
+}
+
 fn registry(schemas: &Schemas) -> Result<&Registry, Usage> {
     schemas.registry.as_ref().ok_or_else(|| {
         Usage::new(
@@ -319,40 +375,14 @@ struct SchemaResolver<'a> {
 }
 
 impl SchemaResolver<'_> {
-    /// Returns whether the topic's default subject exists and should be used implicitly.
-    async fn should_use_default_subject(&self, session: &mut Session) -> anyhow::Result<bool> {
-        let registry = registry(self.schemas)?;
+    /// Returns the subject if it exists. Without an answer, nothing may be sent unencoded.
+    async fn existing_subject(&self) -> anyhow::Result<Option<String>> {
         let subject = self.subject(None)?;
-        let part = self.part.name();
-
-        match registry.latest(&subject).await {
-            Ok(None) => return Ok(false),
-            Ok(Some(_)) => {}
-            Err(error)
-                if self.schemas.only_warns
-                    || matches!(error, SerdesError::Registry { status: 403, .. }) =>
-            {
-                session.warn(format_args!(
-                    "the {part}s are sent as they are, because subject {subject} cannot be read: \
-                     {error}"
-                ));
-                return Ok(false);
-            }
-            Err(error) => return Err(to_user_error(&error, &format!("subject {subject}")).into()),
-        }
-
-        let url = registry.url();
-        if self.schemas.only_warns {
-            session.warn(format_args!(
-                "the {part}s are sent as they are; --schema-registry {url} encodes them by subject \
-                 {subject}"
-            ));
-        } else if registry.is_discovered() && !session.quiet() {
-            session.warn(format_args!(
-                "the {part}s are encoded by subject {subject} of the schema registry at {url}"
-            ));
-        }
-        Ok(!self.schemas.only_warns)
+        let latest = registry(self.schemas)?.latest(&subject).await;
+        let latest = latest.map_err(|error| {
+            to_user_error(&error, &format!("subject {subject}")).advise(unencoded_advice(self.part))
+        })?;
+        Ok(latest.map(|_| subject))
     }
 
     /// Rejects a subject with data contract rules before anything is registered or sent.

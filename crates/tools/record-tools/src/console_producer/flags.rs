@@ -147,12 +147,15 @@ fn record_args() -> Vec<Arg> {
             .long_help("Add a header to all records. Can be repeated"),
         flag("tombstone", "Delete keys by sending null values").long_help(
             "Delete keys by sending null values. Each input line is a key. With --key, only \
-             that key is deleted and no input is read. Warns if the topic's keys were placed \
-             by another --partitioner",
+             that key is deleted and no input is read. Unless --partition or --partitioner is \
+             given, a tombstone goes to every partition that may have its key",
         ),
         value("partition", "N", "Send all records to this partition")
             .long_help("Send all records to this partition [default: chosen by the partitioner]"),
-        partitioner_flag::arg("Hash that chooses the partition of a key", "murmur2"),
+        partitioner_flag::arg(
+            "Hash that chooses the partition of a key",
+            "the one that fits the topic's keys in 'ottla produce', otherwise murmur2",
+        ),
         flag("repartition", "Ignore the partitions in --input json").long_help(
             "Ignore the partitions in --input json. The partitioner chooses them by key \
              instead",
@@ -177,6 +180,15 @@ fn record_args() -> Vec<Arg> {
         value("timestamp", "TIME", "Timestamp for all records").long_help(
             "Timestamp for all records. Accepts epoch milliseconds, a date and time, or a \
              relative time such as -2h [default: now]",
+        ),
+        flag(
+            "allow-cleanup",
+            "Send records that the topic's retention will remove",
+        ),
+        value(
+            "config",
+            "NAME=VALUE",
+            "Set a config of a new topic. Can be repeated",
         ),
         value(
             "line-reader",

@@ -6,8 +6,7 @@
 //! and uses the client's defaults for missing flags.
 //!
 //! Beyond Kafka's tool: files, CSV, JSON, fixed keys, headers, partitions and timestamps,
-//! tombstones, generated records, dry runs, and on a terminal line editing and round-robin for
-//! keyless lines.
+//! tombstones, generated records, dry runs, and line editing on a terminal.
 //!
 //! `behavior` lists what `KAFKA_CLI_COMPAT` changes. `options` turns the arguments into a
 //! `request`, `send_loop` sends the records, and `report` prints the `outcome`.
@@ -39,7 +38,6 @@ mod serializers;
 mod source;
 mod split;
 mod template_reader;
-mod tombstones;
 
 pub use json_input::read_all;
 pub use options::READER_PROPERTIES;
@@ -58,11 +56,13 @@ use ottla_cli::tool::{Parser, Tool};
 use ottla_client_core::producer::Producer;
 use ottla_schema::SchemaType;
 
+use destination::Destination;
 use encoding::RecordEncoder;
 use generate::RecordGenerator;
 use offset_printer::OffsetPrinter;
 use report::Presentation;
 use request::{Input, Request};
+use schemas::Schemas;
 use send_loop::SendLoop;
 
 pub const TOOL: Tool = Tool {
@@ -125,7 +125,7 @@ pub(crate) fn run(
 fn sends_on_main_thread(request: &Request, presentation: Presentation<'_>) -> bool {
     let is_plain = matches!(request.input, Input::Lines(_))
         && request.split.is_none()
-        && request.schemas.is_none()
+        && request.schemas.as_ref().is_none_or(Schemas::is_implied)
         && request.config.string("compression.type") == Some("none");
 
     is_plain && !presentation.prints_between_records
@@ -140,15 +140,22 @@ async fn produce(
     let config = &request.config;
     let mut signals = Signals::listen().context("cannot listen for signals")?;
 
-    let encoder = match &request.schemas {
+    let loaded = match &request.schemas {
         Some(schemas) => {
             let loading = RecordEncoder::load_schemas(session, schemas, request.topic.as_deref());
             tokio::select! {
-                encoder = Box::pin(loading) => encoder?,
+                loaded = Box::pin(loading) => loaded,
                 exit = signals.next() => return Ok(exit),
             }
         }
-        None => None,
+        None => Ok(None),
+    };
+    // If no flag asked for the registry, an unreachable cluster or a denied topic is the likelier
+    // cause of its error, and is reported first.
+    let is_implied = request.schemas.as_ref().is_some_and(Schemas::is_implied);
+    let (encoder, subject_error) = match loaded {
+        Err(error) if is_implied => (None, Some(error)),
+        loaded => (loaded?, None),
     };
     let schemas = encoder
         .as_ref()
@@ -175,10 +182,15 @@ async fn produce(
         exit = signals.next() => return Ok(exit),
     };
 
-    let checking = tombstones::check_partitioner(session, request, producer.cluster());
-    tokio::select! {
-        () = Box::pin(checking) => {}
-        exit = signals.next() => return Ok(exit),
+    if let Some(error) = subject_error {
+        let mut destination = Destination::new(&producer, request, false);
+        if let Some(topic) = &request.topic {
+            tokio::select! {
+                exists = Box::pin(destination.exists(topic)) => { exists?; }
+                exit = signals.next() => return Ok(exit),
+            }
+        }
+        return Err(error);
     }
 
     // With the line editor, the send loop prints these notices, because it must hide the prompt.

@@ -13,7 +13,7 @@ use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Failure, Usage};
 use ottla_cli::session::Session;
 use ottla_cli::time;
-use ottla_client_core::{ClientConfig, ClientKind, Profile};
+use ottla_client_core::{ClientConfig, ClientKind, KeyPartitioner, Profile};
 use ottla_generator::quickstarts;
 use ottla_operations::placement::Partitioner;
 use ottla_schema::SchemaType;
@@ -82,7 +82,7 @@ pub(super) fn parse(
     options: &Options,
     confluent_format: Option<SchemaType>,
 ) -> anyhow::Result<Request> {
-    let behavior = Behavior::new(session.compat(), session.is_script());
+    let behavior = Behavior::new(session.compat(), options.is_short());
     check_flags(session, options, behavior)?;
 
     let confluent_format = match options.value("line-reader")? {
@@ -141,7 +141,7 @@ pub(super) fn parse(
         None => None,
     };
 
-    let schema_flags = schema_flags(session, options, confluent_format)?;
+    let schema_flags = schema_flags(options, confluent_format)?;
     let schemas = Schemas::choose(
         session,
         options.connection(),
@@ -151,7 +151,9 @@ pub(super) fn parse(
     )?;
     // `Schemas::choose` has removed the properties that it knows.
     if behavior.explains_mistakes {
-        warn_of_unused_properties(session, &reader_config);
+        // A file may be shared with other tools, which know more properties.
+        let is_error = behavior.refuses_mistakes && !options.has("reader-config");
+        check_reader_properties(session, &reader_config, is_error)?;
     }
 
     let input = if let Some(generation) = generation {
@@ -205,11 +207,24 @@ pub(super) fn parse(
         .transpose()?;
 
     let is_short = options.is_short();
-    let wants_notices =
-        (is_short || session.terminals.stderr) && !session.quiet() && behavior.explains_mistakes;
+
+    // A tombstone must find its key also if the properties make the producer ignore keys.
+    let config = producer_config(session, options, behavior)?;
+    let hashes_keys = KeyPartitioner::of(&config)
+        .partition(Some(b"k"), 1)
+        .is_some();
+    let is_placed = partition.is_some() || (hashes_keys && config.is_set("partitioner"));
+    let follows_topic = hashes_keys && (is_short || options.has("repartition"));
+    let routes_keys = !is_placed && (follows_topic || options.has("tombstone"));
+
+    let topic_configs = options.values("config").into_iter().map(parse_config);
+    let topic_configs = topic_configs.collect::<Result<_, _>>()?;
+    if is_short {
+        options.require_used_with("config", &["create"])?;
+    }
 
     Ok(Request {
-        config: producer_config(session, options, behavior)?,
+        config,
         behavior,
         topic,
         missing_topic: match is_short {
@@ -217,13 +232,15 @@ pub(super) fn parse(
             true => MissingTopic::Fail,
             false => MissingTopic::AutoCreate,
         },
+        topic_configs,
+        allows_cleanup: options.has("allow-cleanup"),
         suggests_short_commands: is_short,
         is_dry_run: options.has("dry-run"),
         rate: rate.filter(|_| !matches!(input, Input::Generated(_))),
         input,
         paths: paths.into_iter().map(str::to_owned).collect(),
         split,
-        checks_lines: wants_notices && format.is_none(),
+        checks_lines: is_short && format.is_none(),
         schemas,
         sync: options.has("sync"),
         prints_offsets: options.has("print-offsets"),
@@ -234,7 +251,9 @@ pub(super) fn parse(
         checks_placement: is_import
             && behavior.checks_destination
             && partition.is_none()
+            && !options.has("repartition")
             && !options.has("keep-partitions"),
+        routes_keys,
         timestamp,
     })
 }
@@ -367,36 +386,43 @@ fn key_value(argument: &str) -> (String, String) {
     (name.to_owned(), value.to_owned())
 }
 
-fn warn_of_unused_properties(session: &mut Session, properties: &Properties) {
+/// Warns about the properties that have no effect, or with `is_error` fails at the first.
+fn check_reader_properties(
+    session: &mut Session,
+    properties: &Properties,
+    is_error: bool,
+) -> Result<(), Usage> {
     for name in properties.keys() {
         let switch = match name.as_str() {
             "key.separator" => "parse.key",
             "headers.delimiter" | "headers.separator" | "headers.key.separator" => "parse.headers",
             name => name,
         };
-        if !properties.contains_key(switch) {
-            session
-                .warn_unless_scripted(format_args!("{name} has no effect without {switch}=true"));
-        }
-
-        if READER_PROPERTIES.contains(&name.as_str()) {
+        let is_known = READER_PROPERTIES.contains(&name.as_str());
+        if is_known && properties.contains_key(switch) {
             continue;
         }
-        match suggest::closest(name, READER_PROPERTIES.iter().copied()) {
-            Some(similar) => session.warn(format_args!(
-                "the line reader has no property {name}; did you mean {similar}?"
-            )),
-            None => session.warn(format_args!("the line reader has no property {name}")),
+
+        let problem = match suggest::closest(name, READER_PROPERTIES.iter().copied()) {
+            _ if is_known => format!("{name} has no effect without {switch}=true"),
+            Some(similar) => {
+                format!("the line reader has no property {name}; did you mean {similar}?")
+            }
+            None => format!("the line reader has no property {name}"),
+        };
+        if is_error {
+            return Err(Usage(problem));
+        } else if is_known {
+            session.warn_unless_scripted(problem);
+        } else {
+            session.warn(problem);
         }
     }
+    Ok(())
 }
 
 /// Reads the flags that decide how keys and values are encoded.
-fn schema_flags<'a>(
-    session: &Session,
-    options: &'a Options,
-    format: Option<SchemaType>,
-) -> Result<SchemaFlags<'a>, Usage> {
+fn schema_flags(options: &Options, format: Option<SchemaType>) -> Result<SchemaFlags<'_>, Usage> {
     let has_file = options.has("key-schema") || options.has("value-schema");
     let folders = schema_options::search_paths(&options.values("schema-path"), has_file)?;
 
@@ -466,12 +492,9 @@ fn schema_flags<'a>(
         ignores_rules: options.has("ignore-rules"),
         input: options.last("input").and_then(InputFormat::named),
         sends_tombstones: options.has("tombstone"),
-        has_topic: options.has("topic"),
         has_fixed_key: key.is_some(),
         reads_keys: options.has("key-field") || templates.iter().any(|text| text.contains("%k")),
-        // A script's records must not depend on whether a registry happens to be running.
-        seeks_local_registry: session.terminals.stdout,
-        encodes_by_local_registry: session.terminals.stdin && !options.has("file"),
+        follows_subjects: options.is_short(),
     })
 }
 
@@ -493,6 +516,16 @@ fn line_reader_format(class: &str) -> Result<Option<SchemaType>, Failure> {
         return Err(Failure::new(format!("unknown line reader '{class}'")).advise(advice));
     }
     Ok(format)
+}
+
+fn parse_config(text: &str) -> Result<(String, String), Usage> {
+    let Some((name, value)) = text.split_once('=') else {
+        return Err(Usage(format!(
+            "--config takes a topic config as NAME=VALUE, not '{text}'; for a client's properties \
+             file, use --command-config"
+        )));
+    };
+    Ok((name.to_owned(), value.to_owned()))
 }
 
 fn parse_header(text: &str) -> Result<RecordHeader, Usage> {
@@ -638,10 +671,10 @@ mod tests {
     }
 
     #[test]
-    fn only_an_import_with_its_own_partitions_or_keys_is_checked_against_the_topic() {
+    fn only_an_import_with_its_own_partitions_is_checked_against_the_topic() {
         for (line, is_checked) in [
             ("--input json", true),
-            ("--input json --repartition", true),
+            ("--input json --repartition", false),
             ("--input json --keep-partitions", false),
             ("--input json --partition 1", false),
             ("--input values", false),

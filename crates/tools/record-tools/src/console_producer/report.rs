@@ -36,7 +36,9 @@ impl<'a> Presentation<'a> {
     pub(super) fn choose(session: &Session, request: &'a Request) -> Self {
         let terminals = session.terminals;
         let adapts = request.behavior.adapts_to_terminal;
+        // The line editor reads only UTF-8.
         let is_interactive = adapts
+            && session.encoding().is_utf8()
             && terminals.stdin
             && terminals.stdout
             && request.reads_stdin_lines()

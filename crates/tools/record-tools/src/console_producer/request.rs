@@ -5,6 +5,7 @@ use bytes::Bytes;
 use ottla_cli::exit::Failure;
 use ottla_client_core::ClientConfig;
 use ottla_client_core::producer::ProducerRecord;
+use ottla_operations::configs::values::Configs;
 use ottla_wire::protocol::batch::RecordHeader;
 
 use super::behavior::Behavior;
@@ -58,6 +59,10 @@ pub(super) struct Request {
     /// The topic of all records. JSON records may name their own.
     pub(super) topic: Option<String>,
     pub(super) missing_topic: MissingTopic,
+    /// The configs of a topic that this run creates.
+    pub(super) topic_configs: Configs,
+    /// Whether records may be older than their topic's retention.
+    pub(super) allows_cleanup: bool,
     /// Whether advice names `ottla` commands instead of Kafka's tools.
     pub(super) suggests_short_commands: bool,
     pub(super) is_dry_run: bool,
@@ -66,7 +71,7 @@ pub(super) struct Request {
     pub(super) paths: Vec<String>,
     /// How to split the input, if not by lines.
     pub(super) split: Option<InputSplitter>,
-    /// Whether to warn about input that does not look line-delimited.
+    /// Whether to reject input that does not look line-delimited.
     pub(super) checks_lines: bool,
     pub(super) schemas: Option<Schemas>,
     pub(super) sync: bool,
@@ -80,6 +85,8 @@ pub(super) struct Request {
     pub(super) repartition: bool,
     /// Whether to check that imported keys go to the partitions in which their topic has them.
     pub(super) checks_placement: bool,
+    /// Whether a sample of the topic chooses the partitions of keys, instead of the producer.
+    pub(super) routes_keys: bool,
     /// The record timestamp override, in Unix milliseconds.
     pub(super) timestamp: Option<i64>,
 }

@@ -1,7 +1,7 @@
 //! Chooses the console producer's key and value schemas from its flags and reader properties.
 //!
-//! Invariant: a registry set only in a file or profile does not turn on encoding by itself. Nor
-//! does a detected local registry, unless the input is interactive.
+//! Invariant: `ottla produce` encodes the keys and values whose subject exists, however the
+//! registry was named. Kafka's tool sends lines unchanged until a flag names a schema or registry.
 
 use std::path::PathBuf;
 
@@ -14,7 +14,7 @@ use ottla_schema::names::qualify_reference;
 use ottla_schema::{CodecOptions, SchemaType};
 use ottla_serdes_core::{
     IdLocation, LocalSchema, Part, PublishMode, RULES_DISABLED, Reference, Registry,
-    SubjectNameStrategy, Version, is_registry_property, strategy_of_class,
+    SubjectNameStrategy, Version, strategy_of_class,
 };
 
 use super::generate::GeneratorSource;
@@ -101,15 +101,11 @@ pub(super) struct SchemaFlags<'a> {
 
     pub(super) input: Option<InputFormat>,
     pub(super) sends_tombstones: bool,
-    pub(super) has_topic: bool,
     pub(super) has_fixed_key: bool,
     /// Whether a template or a key field takes keys from the input.
     pub(super) reads_keys: bool,
-
-    /// Whether to look for a local registry although no flag needs one.
-    pub(super) seeks_local_registry: bool,
-    /// Whether that registry's subjects encode the records, instead of only causing a warning.
-    pub(super) encodes_by_local_registry: bool,
+    /// Whether the topic's subjects apply without a flag, and a local registry is looked for.
+    pub(super) follows_subjects: bool,
 }
 
 /// Where a schema comes from.
@@ -150,6 +146,8 @@ pub(super) struct SchemaChoice {
     pub(super) codec: CodecOptions,
     /// Whether the schema is only implied, so the data is sent unencoded if its subject is missing.
     pub(super) is_optional: bool,
+    /// Whether it is loaded only for an imported record that is marked as decoded.
+    pub(super) is_on_demand: bool,
 }
 
 /// The console producer's schema options.
@@ -166,8 +164,8 @@ pub(super) struct Schemas {
     pub(super) normalize: bool,
     /// Whether string keys may be entered without JSON quotes.
     pub(super) has_typed_keys: bool,
-    /// Whether to send lines unencoded and only warn that the topic has a schema.
-    pub(super) only_warns: bool,
+    /// Whether the key and the value of an import may be stored bytes although they have a schema.
+    pub(super) accepts_bytes: [bool; 2],
 }
 
 /// The properties of Confluent's line readers that apply to both keys and values.
@@ -230,26 +228,16 @@ impl Schemas {
         });
 
         let is_json = flags.input == Some(InputFormat::Json);
-        // If nothing asks for a schema, only a detected local registry can supply one.
         let is_implicit = format.is_none() && has_flags == [false; 2] && !has_registry_flag;
-        let registry = if is_implicit {
-            if !may_detect_registry(flags, properties) {
-                return Ok(without_schemas);
-            }
-            let Some(local) = find_local_registry(session, connection)? else {
-                return Ok(without_schemas);
-            };
-            Some(local)
-        } else {
-            let registry_properties = schema_options::take_registry_properties(properties);
-            find_registry(
-                session,
-                connection,
-                flags,
-                &registry_properties,
-                follows_subject,
-            )?
-        };
+        if is_implicit && !flags.follows_subjects {
+            return Ok(without_schemas);
+        }
+
+        let registry_properties = schema_options::take_registry_properties(properties);
+        let registry = find_registry(session, connection, flags, &registry_properties)?;
+        if is_implicit && registry.is_none() {
+            return Ok(without_schemas);
+        }
         if follows_subject && registry.is_none() {
             let advice = "name a quickstart as in --generate users, a schema file, --sample FILE \
                           or --schema-registry URL";
@@ -325,15 +313,31 @@ impl Schemas {
                 });
         }
 
-        // Keys without a schema of their own use the topic's key subject, if it exists.
+        // Keys and values without a schema of their own use the topic's subject, if it exists.
         let has_keys =
             parses_keys || sends_tombstones || is_json || flags.has_fixed_key || flags.reads_keys;
-        let seeks_key_schema = (has_keys || model.is_some())
-            && registry.is_some()
-            && serializers[0].is_none()
-            && !flags.has_plain_keys;
-        if choices[0].is_none() && seeks_key_schema {
-            choices[0] = key_subject_choice(session, properties, choices[1].as_ref(), common);
+        let is_encodable = [
+            (has_keys || model.is_some()) && !flags.has_plain_keys,
+            !sends_tombstones,
+        ];
+        let topic = properties.get("topic").map(String::as_str);
+        for (index, part) in PARTS.into_iter().enumerate() {
+            if choices[index].is_none()
+                && is_encodable[index]
+                && serializers[index].is_none()
+                && registry.is_some()
+            {
+                let other = choices[1 - index].as_ref();
+                choices[index] = Some(SchemaChoice::of_topic(topic, part, other, common));
+            }
+        }
+
+        // Exported records have their final bytes, unless they are marked as decoded. A key that a
+        // flag gives is text.
+        for (choice, is_typed) in choices.iter_mut().zip([flags.has_fixed_key, false]) {
+            if let Some(choice) = choice.as_mut().filter(|choice| choice.is_optional) {
+                choice.is_on_demand = is_json && !is_typed && (is_implicit || topic.is_none());
+            }
         }
 
         // The generator and the CSV reader write plain JSON, also in Confluent's tools.
@@ -343,22 +347,9 @@ impl Schemas {
         }
         schema_options::refuse_unsupported(properties)?;
 
-        if choices[1].is_none()
-            && serializers[1].is_none()
-            && !sends_tombstones
-            && has_registry_flag
-            && !session.quiet()
-        {
-            session.warn(
-                "only the keys have a schema, so the values are sent as they are; set their schema \
-                 with --value-subject",
-            );
-        }
-
         let is_text = format.is_none() && (!is_json || flags.has_fixed_key);
         let has_typed_keys =
             is_text || choices[0].as_ref().is_some_and(|choice| choice.is_optional);
-        let only_warns = is_implicit && !flags.encodes_by_local_registry;
         Ok(Some(Schemas {
             choices,
             serializers,
@@ -367,36 +358,15 @@ impl Schemas {
             folders: flags.folders.clone(),
             normalize,
             has_typed_keys,
-            only_warns,
+            accepts_bytes: has_flags.map(|is_named| !is_named && format.is_none()),
         }))
     }
-}
 
-/// Returns whether a local registry may supply schemas that no flag has asked for.
-fn may_detect_registry(flags: &SchemaFlags<'_>, properties: &Properties) -> bool {
-    // Exported records already have their final bytes, so do not look for a schema.
-    flags.seeks_local_registry
-        && flags.input != Some(InputFormat::Json)
-        && flags.has_topic
-        && !properties.keys().any(|key| is_registry_property(key))
-}
-
-/// Chooses the schema of the topic's key subject, or warns that there is no topic to name one.
-fn key_subject_choice(
-    session: &mut Session,
-    properties: &Properties,
-    value_choice: Option<&SchemaChoice>,
-    common: CommonProperties,
-) -> Option<SchemaChoice> {
-    let Some(topic) = properties.get("topic") else {
-        if !session.quiet() {
-            session.warn(
-                "without --topic, keys are sent as they are; set their schema with --key-subject",
-            );
-        }
-        return None;
-    };
-    Some(SchemaChoice::from_key_subject(topic, value_choice, common))
+    /// Returns whether no flag asks for a conversion, so that only the topic's subjects can.
+    pub(super) fn is_implied(&self) -> bool {
+        let mut choices = self.choices.iter().flatten();
+        choices.all(|choice| choice.is_optional) && self.serializers.iter().all(Option::is_none)
+    }
 }
 
 impl SchemaChoice {
@@ -415,20 +385,23 @@ impl SchemaChoice {
                 ..CodecOptions::default()
             },
             is_optional: false,
+            is_on_demand: false,
         }
     }
 
-    /// Selects the `TOPIC-key` subject, in the same schema context as the value subject.
-    fn from_key_subject(
-        topic: &str,
-        values: Option<&SchemaChoice>,
+    /// Selects `TOPIC-key` or `TOPIC-value`, in the same schema context as the `other` subject.
+    fn of_topic(
+        topic: Option<&str>,
+        part: Part,
+        other: Option<&SchemaChoice>,
         common: CommonProperties,
     ) -> SchemaChoice {
-        let value_subject = values
-            .and_then(|values| values.subject.as_deref())
+        let other_subject = other
+            .and_then(|other| other.subject.as_deref())
             .unwrap_or_default();
+        let subject = |topic| qualify_reference(other_subject, &format!("{topic}-{}", part.name()));
         SchemaChoice {
-            subject: Some(qualify_reference(value_subject, &format!("{topic}-key"))),
+            subject: topic.map(subject),
             is_optional: true,
             ..SchemaChoice::new(
                 Source::Version(Version::Latest),
@@ -439,42 +412,26 @@ impl SchemaChoice {
     }
 }
 
-/// Returns the schema registry to use when a schema was requested.
+/// Returns the registry that is named anywhere, or else for `ottla produce` the local one.
 fn find_registry(
     session: &mut Session,
     connection: &Connection,
     flags: &SchemaFlags<'_>,
     properties: &Properties,
-    follows_subject: bool,
 ) -> anyhow::Result<Option<Registry>> {
     if flags.is_bare {
         return Ok(None);
     }
-    let named = schema_options::registry(session, connection, properties, flags.format.is_some())?;
 
-    // In a script, auto-detect a registry only if a flag requires one (schema files do not): the
-    // output must not depend on whether a registry happens to be running.
-    let needs_registry = |part: &PartFlags<'_>| {
-        part.subject.is_some() || (part.file.is_none() && part.names_schema())
-    };
-    let may_detect = flags.seeks_local_registry
-        || follows_subject
-        || !flags.registers
-        || flags.parts.iter().any(needs_registry);
+    let named = schema_options::registry(session, connection, properties, flags.format.is_some())?;
     let has_registry_properties = properties.keys().any(|key| key != RULES_DISABLED);
-    if named.is_some() || !may_detect || has_registry_properties {
+    if named.is_some() || !flags.follows_subjects || has_registry_properties {
         return Ok(named);
     }
 
     let ignores_rules = take_boolean(&mut properties.clone(), RULES_DISABLED)?.unwrap_or(false);
-    Ok(find_local_registry(session, connection)?.map(|local| local.ignoring_rules(ignores_rules)))
-}
-
-fn find_local_registry(
-    session: &mut Session,
-    connection: &Connection,
-) -> anyhow::Result<Option<Registry>> {
-    Ok(runtime()?.block_on(local_registry::find(session, connection)))
+    let local = runtime()?.block_on(local_registry::find(session, connection));
+    Ok(local.map(|local| local.ignoring_rules(ignores_rules)))
 }
 
 /// Selects the key or value schema. Flags take precedence over properties.

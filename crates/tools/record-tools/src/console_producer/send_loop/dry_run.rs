@@ -45,8 +45,9 @@ impl SendLoop<'_> {
             .schemas
             .as_ref()
             .map(|schemas| schemas.serializers);
+        let encoder = self.encoder.as_ref();
         let [key_source, value_source] = [0, 1].map(|part| {
-            let is_encoded = self.has_schema[part]
+            let is_encoded = encoder.is_some_and(|encoder| encoder.has_schema()[part])
                 || serializers.is_some_and(|serializers| serializers[part].is_some());
             if is_encoded { input } else { record }
         });

@@ -4,9 +4,10 @@ use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client_core::producer::ProducerRecord;
 
-use super::{JsonRecordSplitter, Request, SendLoop};
+use super::{JsonRecordSplitter, RecordEncoder, Request, SendLoop};
 use crate::console_producer::input::reject_nul;
-use crate::record_json::{self, ParsedRecord, RecordJsonError};
+use crate::record_json::{self, ParsedRecord, RecordJsonError, WAS_DECODED};
+use crate::schema_options::PARTS;
 
 impl SendLoop<'_> {
     /// Sends the JSON records that end on this line. The inner error means invalid input.
@@ -28,7 +29,7 @@ impl SendLoop<'_> {
             }
 
             // Most lines are exactly one record, which needs no splitting.
-            match self.read_json(line, self.line) {
+            match self.read_json(session, line, self.line).await? {
                 Ok(record) => return self.send_json_record(session, record).await,
                 Err(error) if !error.may_be_valid_with_more_input() => {
                     return Ok(Err(error.into()));
@@ -37,7 +38,7 @@ impl SendLoop<'_> {
             }
         } else if self.json_splitter.has_open_record()
             && line.starts_with(b"{")
-            && self.read_json(line, self.line).is_ok()
+            && self.read_json(session, line, self.line).await?.is_ok()
         {
             // An unindented, complete record means that the previous record was truncated.
             let error = self.json_splitter.incomplete_record_error();
@@ -48,7 +49,8 @@ impl SendLoop<'_> {
         let Some(completed) = self.json_splitter.feed_line(line, self.line) else {
             self.json_splitter = JsonRecordSplitter::default();
             let error = self
-                .read_json(line, self.line)
+                .read_json(session, line, self.line)
+                .await?
                 .err()
                 .map_or_else(|| Failure::new("not a record").into(), Into::into);
             return Ok(Err(error));
@@ -56,22 +58,54 @@ impl SendLoop<'_> {
         self.send_json_records(session, completed).await
     }
 
-    /// Parses a JSON record. If the key schema was only detected, and not asked for, a key that was
-    /// exported without a schema is accepted as it is.
-    fn read_json(&mut self, text: &[u8], line: u64) -> Result<ParsedRecord, RecordJsonError> {
-        let parsed = record_json::read(text, line, self.has_schema);
-        let Some(encoder) = self
-            .encoder
-            .as_mut()
-            .filter(|encoder| encoder.has_found_key_schema())
-        else {
-            return parsed;
+    /// Parses a JSON record, and tells the encoder which of its parts are stored bytes. A part that
+    /// is marked as decoded gets the topic's subject. The inner error means invalid input.
+    async fn read_json(
+        &mut self,
+        session: &mut Session,
+        text: &[u8],
+        line: u64,
+    ) -> anyhow::Result<Result<ParsedRecord, RecordJsonError>> {
+        let request = self.request;
+        let mut by_schema = self.has_schema;
+
+        let parsed = loop {
+            let parsed = record_json::read(text, line, by_schema);
+            let Err(RecordJsonError::Invalid { field, reason, .. }) = &parsed else {
+                break parsed;
+            };
+
+            // Each part is tried in the other form at most once.
+            let index = PARTS.iter().position(|part| part.name() == field);
+            let untried = index.filter(|index| by_schema[*index] == self.has_schema[*index]);
+            let Some((index, schemas)) = untried.zip(request.schemas.as_ref()) else {
+                break parsed;
+            };
+
+            let has_other_form = if by_schema[index] {
+                schemas.accepts_bytes[index]
+            } else if reason.starts_with(WAS_DECODED) && request.topic.is_some() {
+                let encoder = self
+                    .encoder
+                    .get_or_insert_with(|| RecordEncoder::new(schemas));
+                if !encoder.has_schema()[index] {
+                    self.progress.hide();
+                    Box::pin(encoder.load(session, index, request.topic.as_deref())).await?;
+                }
+                encoder.has_schema()[index]
+            } else {
+                false
+            };
+            if !has_other_form {
+                break parsed;
+            }
+            by_schema[index] = !by_schema[index];
         };
 
-        encoder.is_current_key_raw = parsed.is_err() && self.request.key.is_none();
-        parsed.or_else(|error| {
-            record_json::read(text, line, [false, self.has_value_schema()]).map_err(|_| error)
-        })
+        if let Some(encoder) = &mut self.encoder {
+            encoder.is_current_raw = [!by_schema[0] && request.key.is_none(), !by_schema[1]];
+        }
+        Ok(parsed)
     }
 
     /// Sends the records that [`JsonRecordSplitter`] has collected.
@@ -96,7 +130,7 @@ impl SendLoop<'_> {
                 return Ok(Err(error.into()));
             }
 
-            let record = match self.read_json(&text, line) {
+            let record = match self.read_json(session, &text, line).await? {
                 Ok(record) => record,
                 Err(error) => return Ok(Err(error.into())),
             };
@@ -131,9 +165,6 @@ impl SendLoop<'_> {
         };
         let record = with_overrides(request, imported);
 
-        if let Some(encoder) = &mut self.encoder {
-            encoder.warn_if_key_unencoded(session, &record, self.line);
-        }
         let exported_from = parsed.topic.as_deref().unwrap_or(topic);
         self.send_record(session, record, Some(exported_from))
             .await?;

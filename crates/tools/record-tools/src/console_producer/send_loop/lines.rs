@@ -5,6 +5,7 @@ use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::lost_brokers::OutageNotices;
 use ottla_cli::session::Session;
 use ottla_client_core::producer::ProducerRecord;
+use ottla_operations::routing::Route;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::text;
 
@@ -69,12 +70,15 @@ impl SendLoop<'_> {
 
         let source = Source::new(path, &self.bytes_read);
         let encoding = session.encoding();
-        let blocks =
-            if self.reads_json() || request.behavior.decodes_marked_text || !encoding.is_utf8() {
-                BlockReader::spawn(encoding.reader(source), self.max_line_bytes())
-            } else {
-                BlockReader::spawn(source, self.max_line_bytes())
-            };
+        // Kafka's tool has only plain lines, whose bytes it keeps.
+        let is_text = request.behavior.decodes_marked_text
+            || !matches!(request.input, Input::Lines(_))
+            || self.has_value_schema();
+        let blocks = if is_text || !encoding.is_utf8() {
+            BlockReader::spawn(encoding.reader(source), self.max_line_bytes())
+        } else {
+            BlockReader::spawn(source, self.max_line_bytes())
+        };
         let mut blocks = blocks.with_context(unreadable)?;
         let mut lines = LineSplitter::default();
         let mut is_in_long_line = false;
@@ -93,7 +97,7 @@ impl SendLoop<'_> {
             self.read_ms = None;
             let mut rest = &block[..];
             if self.line == 0 {
-                // The `.sh` names do not decode, but a mark cannot be meant as part of a field.
+                // Kafka's name does not decode, but a mark cannot be meant as part of a field.
                 if request.behavior.skips_editor_artifacts && request.input.has_fields() {
                     rest = text::bytes_without_mark(rest);
                 }
@@ -103,8 +107,11 @@ impl SendLoop<'_> {
                 if !self.is_validated {
                     self.warn_about_format(session, path, rest);
                 }
-                if request.checks_placement && self.encoder.is_none() && !self.is_validated {
-                    Box::pin(self.check_placement_ahead(session, rest)).await?;
+
+                let is_only_pass = !self.is_validating && !self.is_validated;
+                let is_import = matches!(request.input, Input::Json);
+                if is_import && is_only_pass && request.behavior.checks_destination {
+                    Box::pin(self.check_import_ahead(rest)).await?;
                 }
             }
 
@@ -163,11 +170,13 @@ impl SendLoop<'_> {
             return lines.next(rest);
         }
 
+        let router = self.routers.get(base.topic);
         let mut try_send = self.producer.tagged_appender();
         loop {
             let line = lines.next(rest)?;
             let number = self.line + 1;
             if number.is_multiple_of(LINES_PER_TIMESTAMP)
+                || (line.is_empty() && request.behavior.skips_empty_lines)
                 || (request.behavior.replaces_invalid_utf8 && std::str::from_utf8(line).is_err())
             {
                 return Some(line);
@@ -176,11 +185,19 @@ impl SendLoop<'_> {
             let Ok(parsed) = reader.parse(line, number, &mut self.headers) else {
                 return Some(line);
             };
-            let record = ProducerRecord {
+            let mut record = ProducerRecord {
                 key: parsed.key.or(base.key),
                 value: parsed.value,
                 ..base
             };
+            if let Some(key) = record.key.filter(|_| request.routes_keys) {
+                match router.map(|router| router.route(key, record.value.is_some())) {
+                    Some(Ok(Route::Default)) => {}
+                    Some(Ok(Route::One(partition))) => record.partition = Some(partition),
+                    _ => return Some(line),
+                }
+            }
+
             if !try_send(&record, number) {
                 return Some(line);
             }
@@ -249,7 +266,8 @@ impl SendLoop<'_> {
 
         match &request.input {
             Input::Lines(_) | Input::Template(_)
-                if self.has_value_schema() && line.trim_ascii().is_empty() => {}
+                if (line.is_empty() && request.behavior.skips_empty_lines)
+                    || (self.has_value_schema() && line.trim_ascii().is_empty()) => {}
             Input::Lines(reader) => {
                 let timestamp = match base.timestamp {
                     None if self.pacer.is_none() => {

@@ -19,6 +19,8 @@ use ottla_cli::java_exception::CausedBy;
 use ottla_cli::session::Session;
 use ottla_client_core::producer::{Producer, ProducerRecord};
 use ottla_client_core::{ApiError, ClientError, KeyPartitioner, TransactionError};
+use ottla_operations::placement::ImportCheck;
+use ottla_operations::routing::{KeyRouter, Route};
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::protocol::batch::RecordHeader;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -35,7 +37,6 @@ use super::request::{Input, MissingTopic, Request};
 use super::split::{InputSplitter, Item};
 use crate::console_consumer::progress::Progress;
 use crate::record_json::exported;
-use placement::Placement;
 use validation::TopicUse;
 
 /// How many lines read together may share a timestamp. Clock reads dominate the per-line cost.
@@ -49,19 +50,17 @@ pub(super) struct SendLoop<'a> {
     producer: &'a Producer,
     request: &'a Request,
     presentation: Presentation<'a>,
-    /// Whether typed lines without a key are sent round-robin. Off if the partitioner places them.
-    is_round_robin: bool,
     /// Places the records of a dry run, if the user has asked about partitions.
     preview_partitioner: Option<KeyPartitioner>,
-    /// Places the records of `--repartition`, unless the user has chosen the partitioner.
-    repartitioner: Option<KeyPartitioner>,
+    /// Chooses the partitions of keys, for each topic that has got one.
+    routers: BTreeMap<String, KeyRouter>,
     /// Where the keys are in the topics of an import.
-    placements: BTreeMap<String, Placement>,
+    import_checks: BTreeMap<String, ImportCheck>,
     /// `max.request.size`, which no record can exceed.
     max_request_size: usize,
     destination: Destination<'a>,
     encoder: Option<RecordEncoder<'a>>,
-    /// Whether keys and values are JSON that a schema encodes.
+    /// Whether keys and values are JSON that a schema encodes, without a mark that says so.
     has_schema: [bool; 2],
     pacer: Option<Pacer>,
 
@@ -106,14 +105,10 @@ impl<'a> SendLoop<'a> {
             producer,
             request,
             presentation,
-            is_round_robin: presentation.is_interactive
-                && !config.is_set("partitioner.class")
-                && KeyPartitioner::of(config).partition(None, 1).is_none(),
             preview_partitioner: (request.prints_offsets || config.is_set("partitioner"))
                 .then(|| KeyPartitioner::of(config)),
-            repartitioner: (request.repartition && !config.is_set("partitioner"))
-                .then(|| KeyPartitioner::of(config)),
-            placements: BTreeMap::new(),
+            routers: BTreeMap::new(),
+            import_checks: BTreeMap::new(),
             max_request_size: config.size("max.request.size"),
             destination: Destination::new(producer, request, presentation.is_watched),
             has_schema: encoder
@@ -273,14 +268,13 @@ impl<'a> SendLoop<'a> {
         Ok(())
     }
 
-    /// Returns whether [`SendLoop::send_record`] would only count a record that is not imported,
-    /// and pass it to the producer.
+    /// Returns whether [`SendLoop::send_record`] would only route and count a record that is not
+    /// imported, and pass it to the producer.
     fn sends_unchanged(&self, record: &ProducerRecord<'_>) -> bool {
         let request = self.request;
         let has_steps = self.is_validating
             || self.encoder.is_some()
             || self.pacer.is_some()
-            || self.is_round_robin
             || request.is_dry_run
             || request.sync
             || request.prints_offsets;
@@ -295,16 +289,27 @@ impl<'a> SendLoop<'a> {
         record: ProducerRecord<'_>,
         exported_from: Option<&str>,
     ) -> anyhow::Result<()> {
-        // Encoded keys are known only when they are sent, and others are checked in the first pass.
         let source =
             exported_from.filter(|_| self.request.checks_placement && record.key.is_some());
-        let checks_early = self.encoder.is_none();
+        if let Some(encoder) = &mut self.encoder
+            && encoder.needs_check_of(record.topic)
+        {
+            Box::pin(encoder.refuse_subjects(record.topic)).await?;
+        }
 
         if self.is_validating {
-            if let Some(source) = source.filter(|_| checks_early) {
-                Box::pin(self.check_placement(session, &record, source)).await?;
+            let place = || self.request.place(self.line);
+            let encoder = self.encoder.as_ref();
+            let encoded = encoder.map(|encoder| encoder.convert(&record, &place));
+            let encoded = encoded.transpose()?;
+            let record = encoded
+                .as_ref()
+                .map_or(record, |parts| parts.replace(record));
+
+            if let Some(source) = source.filter(|_| encoder.is_none_or(RecordEncoder::knows_keys)) {
+                Box::pin(self.check_placement(&record, source)).await?;
             }
-            return self.validate_record(record, exported_from);
+            return self.validate_record(&record, exported_from);
         }
 
         if self.request.behavior.checks_destination && !self.destination.is_known(&record) {
@@ -329,23 +334,56 @@ impl<'a> SendLoop<'a> {
             None => None,
         };
         let input = record;
-        let mut record = match &encoded {
+        let record = match &encoded {
             Some(Ok(encoded)) => encoded.replace(record),
             Some(Err(failure)) => return self.handle_invalid_line(session, failure.clone().into()),
             None => record,
         };
-        if let Some(source) = source.filter(|_| !(checks_early && self.is_validated)) {
-            Box::pin(self.check_placement(session, &record, source)).await?;
+        // The first pass has checked the keys, unless their schema had no id yet.
+        if let Some(source) = source.filter(|_| !self.is_validated || encoded.is_some()) {
+            Box::pin(self.check_placement(&record, source)).await?;
         }
+
+        let route = loop {
+            match self.route(&record)? {
+                Some(route) => break route,
+                None => Box::pin(self.sample_topic(record.topic)).await,
+            }
+        };
+        let partition = match route {
+            Route::Default => record.partition,
+            Route::One(partition) => Some(partition),
+            Route::Each(partitions) => {
+                for partition in partitions.into_iter().map(Some) {
+                    let copy = ProducerRecord {
+                        partition,
+                        ..record
+                    };
+                    Box::pin(self.deliver(session, input, copy)).await?;
+                }
+                return Ok(());
+            }
+        };
+        let record = ProducerRecord {
+            partition,
+            ..record
+        };
+        self.deliver(session, input, record).await
+    }
+
+    /// Sends or prints a final record. `input` is that record before it was encoded.
+    async fn deliver<'r>(
+        &mut self,
+        session: &mut Session,
+        input: ProducerRecord<'r>,
+        record: ProducerRecord<'r>,
+    ) -> anyhow::Result<()> {
         if let Some(pacer) = &mut self.pacer {
             Box::pin(pacer.wait()).await;
             self.show_progress();
         }
         if self.request.is_dry_run {
             return Box::pin(self.print_record(session, input, record)).await;
-        }
-        if self.is_round_robin && record.key.is_none() && record.partition.is_none() {
-            record.partition = self.destination.round_robin(record.topic);
         }
 
         self.deliveries.accepted += 1;

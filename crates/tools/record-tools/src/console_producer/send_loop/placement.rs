@@ -1,14 +1,12 @@
-//! Stops an import that would put a key into a second partition of its topic, where the key's
-//! records lose their order and a search or a tombstone misses some of them.
-//!
-//! Invariant: only the topic's own keys can stop an import. Weaker evidence causes one warning.
+//! Keeps each key in one partition of its topic, so that its records keep their order, and a search
+//! or a tombstone finds them all. A record is routed, unless it is imported with a partition.
 
 use ottla_cli::exit::{Failure, excerpt};
-use ottla_cli::session::Session;
 use ottla_client_core::producer::ProducerRecord;
 use ottla_operations::placement::{ImportCheck, KeySample, Partitioner};
+use ottla_operations::routing::{KeyRouter, Route};
 
-use super::{SendLoop, import};
+use super::{Input, PendingRecord, SendLoop, import};
 use crate::console_producer::destination::sent_so_far;
 use crate::record_json;
 
@@ -16,36 +14,75 @@ use crate::record_json;
 /// no partitioner puts it, so that an import of thousands of topics stays fast.
 const MAX_ROUTINE_SAMPLES: usize = 16;
 
-const WAYS_FORWARD: &str =
-    "to let keys choose the partitions, or --keep-partitions to keep those of the input";
-
-/// Where the keys of a target topic are.
-#[derive(Default)]
-pub(super) struct Placement {
-    check: ImportCheck,
-    has_warned: bool,
-}
-
 impl SendLoop<'_> {
-    /// Checks the records that are at the start of a pipe, before the first of them is sent.
-    pub(super) async fn check_placement_ahead(
-        &mut self,
-        session: &mut Session,
-        block: &[u8],
-    ) -> Result<(), Failure> {
+    /// Chooses the partitions of an encoded record. Returns `None` if its topic is not sampled yet.
+    pub(super) fn route(&self, record: &ProducerRecord<'_>) -> Result<Option<Route>, Failure> {
+        let is_routed = self.request.routes_keys && record.partition.is_none();
+        let Some(key) = record.key.filter(|_| is_routed) else {
+            return Ok(Some(Route::Default));
+        };
+        let Some(router) = self.routers.get(record.topic) else {
+            return Ok(None);
+        };
+
+        if matches!(self.request.input, Input::Keys | Input::OneTombstone) {
+            return Ok(Some(router.route_tombstone(key)));
+        }
+        let route = router.route(key, record.value.is_some());
+        route.map(Some).map_err(|error| {
+            let problem = format!(
+                "an update could leave a key's old value in another partition of compacted topic \
+                 '{}', because {error} ({})",
+                record.topic,
+                sent_so_far(self.deliveries.accepted)
+            );
+            Failure::new(problem).advise(
+                "delete the keys with --tombstone, then send them with --partitioner murmur2 or \
+                 that of the topic's producers",
+            )
+        })
+    }
+
+    pub(super) async fn sample_topic(&mut self, topic: &str) {
+        let router = if self.destination.is_new(topic) {
+            KeyRouter::default()
+        } else {
+            KeyRouter::for_topic(self.producer.cluster(), topic).await
+        };
+        self.routers.insert(topic.to_owned(), router);
+    }
+
+    /// Checks the imported records at the start of a pipe, before the first of them is sent.
+    pub(super) async fn check_import_ahead(&mut self, block: &[u8]) -> anyhow::Result<()> {
+        let request = self.request;
         let lines = block.split(|byte| *byte == b'\n');
+
         // Invalid lines are reported when their turn comes.
         for parsed in lines.filter_map(|line| record_json::read(line, 0, [false; 2]).ok()) {
-            let source = parsed.topic.as_deref().unwrap_or_default();
+            let Some(source) = parsed.topic.as_deref().or(request.topic.as_deref()) else {
+                continue;
+            };
             let record = ProducerRecord {
                 topic: source,
                 partition: parsed.partition,
+                timestamp: parsed.timestamp,
                 key: parsed.key.as_deref(),
-                ..self.request.base_record()
+                ..request.base_record()
             };
+            let record = import::with_overrides(request, record);
 
-            let record = import::with_overrides(self.request, record);
-            self.check_placement(session, &record, source).await?;
+            let pending = PendingRecord {
+                record,
+                line: 0,
+                exported_from: Some(source),
+                partition_source: None,
+                sent: 0,
+                needed: None,
+            };
+            self.destination.check_age(&pending).await?;
+            if request.checks_placement && self.encoder.is_none() {
+                self.check_placement(&record, source).await?;
+            }
         }
         Ok(())
     }
@@ -53,30 +90,28 @@ impl SendLoop<'_> {
     /// Checks the partition of a record that was exported from `source`. Its key must be encoded.
     pub(super) async fn check_placement(
         &mut self,
-        session: &mut Session,
         record: &ProducerRecord<'_>,
         source: &str,
     ) -> Result<(), Failure> {
         let topic = record.topic;
         // librdkafka sends an empty key to any partition.
-        let Some(key) = record.key.filter(|key| !key.is_empty()) else {
+        let key = record.key.filter(|key| !key.is_empty());
+        let Some((key, chosen)) = key.zip(record.partition) else {
             return Ok(());
         };
 
-        if !self.placements.contains_key(topic) {
-            let Some(count) = self.destination.partition_count(topic).await else {
-                // The destination reports or creates a missing topic.
-                self.placements
-                    .insert(topic.to_owned(), Placement::default());
+        if !self.import_checks.contains_key(topic) {
+            // The destination reports a missing topic, or creates it to match the records.
+            let count = self.destination.partition_count(topic).await;
+            let Some(count) = count.filter(|_| !self.destination.is_new(topic)) else {
+                self.import_checks
+                    .insert(topic.to_owned(), ImportCheck::default());
                 return Ok(());
             };
 
-            let hashed = || self.repartitioner?.partition(Some(key), count as usize);
-            let is_usual = record.partition.or_else(hashed).is_none_or(|partition| {
-                let mut usual = Partitioner::ALL.iter();
-                usual.any(|one| one.hash.partition(key, count as usize) == partition)
-            });
-            if is_usual && self.placements.len() >= MAX_ROUTINE_SAMPLES {
+            let mut usual = Partitioner::ALL.iter();
+            let is_usual = usual.any(|one| one.hash.partition(key, count as usize) == chosen);
+            if is_usual && self.import_checks.len() >= MAX_ROUTINE_SAMPLES {
                 return Ok(());
             }
 
@@ -84,45 +119,24 @@ impl SendLoop<'_> {
             let (sample, _) = KeySample::take(self.producer.cluster(), topic).await;
             let source_count = self.destination.partition_count(source).await;
             let has_smaller_source = source_count.is_some_and(|of_source| of_source < count);
-            let placement = Placement {
-                check: ImportCheck::new(sample, has_smaller_source),
-                has_warned: false,
-            };
-            self.placements.insert(topic.to_owned(), placement);
+            let check = ImportCheck::new(sample, has_smaller_source);
+            self.import_checks.insert(topic.to_owned(), check);
         }
 
-        let Some(Placement { check, has_warned }) = self.placements.get_mut(topic) else {
+        let check = self.import_checks.get(topic);
+        let Some(expected) = check.and_then(|check| check.better_partition(key, chosen)) else {
             return Ok(());
         };
-        let Some(conflict) = check.conflict(key, record.partition, self.repartitioner) else {
-            return Ok(());
-        };
-        if !conflict.splits_key && std::mem::replace(has_warned, true) {
-            return Ok(());
-        }
 
         let problem = format!(
-            "key '{}' belongs in partition {} of topic '{topic}', but the import puts it in \
-             partition {}",
+            "key '{}' belongs in partition {expected} of topic '{topic}', but the import puts it \
+             in partition {chosen} ({})",
             excerpt(key),
-            conflict.expected,
-            conflict.chosen
+            sent_so_far(self.deliveries.accepted)
         );
-        let name = conflict.partitioner.name;
-        let advice = if record.partition.is_none() {
-            format!("add --partitioner {name} to follow the topic, or name another one")
-        } else if conflict.partitioner == Partitioner::JAVA {
-            format!("add --repartition {WAYS_FORWARD}")
-        } else {
-            format!("add --repartition --partitioner {name} {WAYS_FORWARD}")
-        };
-        if conflict.splits_key {
-            let so_far = sent_so_far(self.deliveries.accepted);
-            return Err(Failure::new(format!("{problem} ({so_far})")).advise(advice));
-        }
-
-        self.progress.hide();
-        session.warn(format_args!("{problem}; {advice}"));
-        Ok(())
+        Err(Failure::new(problem).advise(
+            "add --repartition to let keys choose the partitions, or --keep-partitions to keep \
+             those of the input",
+        ))
     }
 }

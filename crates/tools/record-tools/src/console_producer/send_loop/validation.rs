@@ -2,7 +2,7 @@
 //! the topic. A pipe can be read only once, so its records are checked as they arrive.
 //!
 //! Invariant: both passes use the same readers and encoders. Of the records, validation keeps only
-//! the highest partition of each topic.
+//! the highest partition and the oldest timestamp of each topic.
 
 use std::io::{Seek, SeekFrom};
 use std::sync::atomic::Ordering;
@@ -20,6 +20,7 @@ pub(super) struct TopicUse {
     highest_partition: Option<i32>,
     /// The first line that names this partition.
     line: u64,
+    oldest_timestamp: Option<i64>,
     exported_from: Option<String>,
 }
 
@@ -67,35 +68,31 @@ impl SendLoop<'_> {
         Ok(())
     }
 
-    /// Checks that a record can be encoded and is not too large, without registering its schema.
+    /// Checks that an encoded record is not too large, and notes what it needs from its topic.
     pub(super) fn validate_record(
         &mut self,
-        record: ProducerRecord<'_>,
+        record: &ProducerRecord<'_>,
         exported_from: Option<&str>,
     ) -> anyhow::Result<()> {
-        match &self.encoder {
-            Some(encoder) => {
-                let encoded = encoder.convert(&record, &|| self.request.place(self.line))?;
-                self.check_size(&encoded.replace(record))?;
-            }
-            None => self.check_size(&record)?,
-        }
+        self.check_size(record)?;
 
-        match self.topics.get_mut(record.topic) {
-            Some(known) if record.partition > known.highest_partition => {
-                known.highest_partition = record.partition;
-                known.line = self.line;
-            }
-            Some(_) => {}
-            None => {
-                let first = TopicUse {
-                    highest_partition: record.partition,
-                    line: self.line,
-                    exported_from: exported_from.map(str::to_owned),
-                };
-                self.topics.insert(record.topic.to_owned(), first);
-            }
+        let Some(known) = self.topics.get_mut(record.topic) else {
+            let first = TopicUse {
+                highest_partition: record.partition,
+                line: self.line,
+                oldest_timestamp: record.timestamp,
+                exported_from: exported_from.map(str::to_owned),
+            };
+            self.topics.insert(record.topic.to_owned(), first);
+            return Ok(());
+        };
+
+        if record.partition > known.highest_partition {
+            known.highest_partition = record.partition;
+            known.line = self.line;
         }
+        let timestamps = [known.oldest_timestamp, record.timestamp];
+        known.oldest_timestamp = timestamps.into_iter().flatten().min();
         Ok(())
     }
 
@@ -110,12 +107,14 @@ impl SendLoop<'_> {
 
     /// Finds or creates all topics and partitions that the file names.
     async fn check_topics(&mut self, session: &mut Session) -> anyhow::Result<()> {
+        let mut all_pending = Vec::new();
         for (topic, used) in &self.topics {
             let exported_from = used.exported_from.as_deref();
-            let pending = PendingRecord {
+            all_pending.push(PendingRecord {
                 record: ProducerRecord {
                     topic,
                     partition: used.highest_partition,
+                    timestamp: used.oldest_timestamp,
                     ..self.request.base_record()
                 },
                 line: used.line,
@@ -123,8 +122,15 @@ impl SendLoop<'_> {
                 partition_source: exported_from.filter(|_| self.request.partition.is_none()),
                 sent: 0,
                 needed: used.highest_partition.and_then(|last| last.checked_add(1)),
-            };
-            self.destination.check(session, &pending).await?;
+            });
+        }
+
+        // A refusal for one topic must come before the creation of another.
+        for pending in &all_pending {
+            self.destination.check_age(pending).await?;
+        }
+        for pending in &all_pending {
+            self.destination.check(session, pending).await?;
         }
         Ok(())
     }
