@@ -3,6 +3,7 @@
 use ottla_cli::time;
 use ottla_client_core::admin::ConfigEntry;
 use ottla_operations::configs::values::{Configs, topic_overrides, values};
+use ottla_operations::produce::retention_limit;
 use ottla_record_tools::relay::Description;
 use ottla_wire::common::validation_configs;
 
@@ -139,9 +140,7 @@ pub(super) fn find_cleanup_risks(
     let has = |policy: Option<&str>, part: &str| policy.is_some_and(|policy| policy.contains(part));
     let policy = value(target, "cleanup.policy");
     let source_policy = source.config("cleanup.policy");
-    let limit = |name: &str| {
-        number(value(target, name)).filter(|limit| *limit >= 0 && has(policy, "delete"))
-    };
+    let limit = |name: &str| retention_limit(target, name);
     let is_as_source = |name: &str, limit: i64| {
         is_live
             && has(source_policy, "delete")
