@@ -311,10 +311,6 @@ async fn plan_produce<'a>(
     };
     warnings.append(&mut placement.warnings);
 
-    let differs = placement.differs && import.is_some();
-    warnings.extend(
-        differs.then(|| "The command below partitions all keys like the Java producer".to_owned()),
-    );
     let records = placement.apply(records);
     let command = import.unwrap_or_else(|| cli_command(call, topic, &records));
     let plan = ChangePlan::new(

@@ -130,8 +130,6 @@ impl KeySearch {
 pub(crate) struct Placement {
     partitions: Vec<Vec<i32>>,
     pub(crate) warnings: Vec<String>,
-    /// Whether any record gets a different partition than the CLI would choose.
-    pub(crate) differs: bool,
 }
 
 /// The keys that a warning applies to, and the partitions of one example key.
@@ -278,7 +276,6 @@ impl Placement {
                 idle.add(key, &chosen);
             }
 
-            placement.differs |= partition.is_none() && chosen != [by_java];
             placement.partitions.push(chosen);
         }
 
