@@ -313,7 +313,7 @@ fn older_records_get_the_defaults_and_names_of_their_own_event_type() {
         r#"{"reason": "late"}"#,
     );
 
-    place.ok(r#"echo '{"amount": 2}' | ottla produce t"#);
+    place.ok(r#"echo '{"amount": 2}' | ottla produce t --value-serializer string"#);
     produce(&place, "t", "avsc", &old, &many);
     let totals = "SELECT currency c, SUM(amount) s, MAX(reason) r FROM t GROUP BY currency";
     assert_eq!(

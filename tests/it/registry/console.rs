@@ -530,10 +530,7 @@ async fn every_way_to_give_a_key_finds_the_topics_key_schema() {
         r#"{"offset": 0, "key": "17", "value": 1, "valueSchemaId": 2}"#,
     ))
     .await;
-    assert!(
-        code == Some(0) && err.contains("exported without a schema are sent as they are"),
-        "{err}"
-    );
+    assert_eq!((code, &*err), (Some(0), ""));
 
     let keys = run_ok(tool(
         &broker,

@@ -353,7 +353,10 @@ fn the_documented_acls_suffice_for_each_task() {
             .contains("lamp")
     );
 
-    team.fails("echo x | ottla produce orders --profile analyst", "uthoriz");
+    team.fails(
+        "echo {} | ottla produce orders --profile analyst",
+        "uthoriz",
+    );
     eventually("the connector runs", || {
         team.ok("ottla connect status")
             .contains("RUNNING")

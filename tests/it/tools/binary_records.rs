@@ -23,7 +23,9 @@ fn golden(name: &str) -> String {
 /// Starts a broker whose topic `t` has these exported records.
 async fn broker_with(lines: &str) -> Broker {
     let broker = Broker::start();
-    broker.connect().create_topic("t", 1);
+    broker
+        .connect()
+        .create_topic_with("t", 1, &[("retention.ms", "-1")]);
     let import = call_at(&broker, "kafka-console-producer|--topic|t|--input|json");
     run_ok(import.input(lines.as_bytes())).await;
     broker

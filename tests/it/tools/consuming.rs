@@ -25,7 +25,7 @@ async fn verbose_prints_metadata_above_each_value() {
     run_ok(
         call_at(
             &broker,
-            "ottla produce t --create -k a\nb -H h=1 --timestamp 5",
+            "ottla produce t --create -k a\nb -H h=1 --timestamp 5 --allow-cleanup",
         )
         .input(b"[1]"),
     )

@@ -128,7 +128,7 @@ async fn commands_find_the_broker_and_its_registry() {
 }
 
 #[tokio::test]
-async fn produce_uses_the_registry_only_for_a_named_schema() {
+async fn produce_uses_the_local_registry_also_in_a_pipe() {
     if !enter_own_network().await {
         return;
     }
@@ -137,15 +137,12 @@ async fn produce_uses_the_registry_only_for_a_named_schema() {
     let script = r#"echo '{"name": "Bo"}' | ottla produce local --create --value-schema user.avsc
         echo '{"name": "Cy"}' | ottla produce local --value-subject local-value | cat
         echo '{"name": "Di"}' | ottla produce local --value-schema user.avsc | cat
-        echo Ed | ottla produce local
-        ottla consume local | cat -v"#;
+        echo '{"name": "Ed"}' | ottla produce local | cat
+        echo Fe | ottla produce local --value-serializer string
+        ottla consume local --decode never | cat -v"#;
     assert_eq!(
         user.types(script).await,
-        "^@^@^@^@^A^DBo\n^@^@^@^@^A^DCy\n^DDi\nEd\n"
-    );
-    assert!(
-        user.read("errors")
-            .contains("encodes them by subject local-value")
+        "^@^@^@^@^A^DBo\n^@^@^@^@^A^DCy\n^@^@^@^@^A^DDi\n^@^@^@^@^A^DEd\nFe\n"
     );
 
     stop(server).await;
