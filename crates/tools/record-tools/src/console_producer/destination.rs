@@ -192,7 +192,7 @@ impl<'a> Destination<'a> {
             let problem = format!(
                 "topic '{topic}' would delete the record of {}, which is older than its \
                  retention.ms={retention_ms} ({})",
-                time::utc_text(timestamp),
+                time::local_text(timestamp),
                 sent_so_far(pending.sent)
             );
             let advice = format!("{remedy} to keep such records, or add --allow-cleanup");
