@@ -93,7 +93,10 @@ async fn filters_and_formats_see_the_decoded_text() {
     );
 
     let line: Value = serde_json::from_str(
-        &run_ok(read(&format!("{ALL} --filter-key ^\"a\"$ --output json"))).await,
+        &run_ok(read(&format!(
+            "{ALL} --filter-key ^\"a\"$ --output json --decode always"
+        )))
+        .await,
     )
     .expect("one record");
     assert_eq!(
@@ -174,7 +177,7 @@ async fn bad_records_are_reported_and_processing_continues() {
         ),
     ))
     .await;
-    assert!(code == Some(0) && out.ends_with(&lines), "{out}{err}");
+    assert!(code == Some(1) && out.ends_with(&lines), "{out}{err}");
     assert!(
         err.contains("offset 3 of t-0 is shown as bytes")
             && err.contains("no schema 99")
@@ -182,7 +185,7 @@ async fn bad_records_are_reported_and_processing_continues() {
         "{err}"
     );
     assert!(
-        err.lines().count() == 22 && err.ends_with("30 records could not be decoded\n"),
+        err.lines().count() == 22 && err.contains("30 records could not be decoded; "),
         "{err}"
     );
 }
@@ -379,7 +382,7 @@ async fn protobuf_is_found_by_its_text_and_unknown_fields_are_counted() {
             "the schema lacks 2 fields of 2 records, first at offset 1 of t-0, which {effect}"
         );
         assert!(
-            code == Some(0) && err.contains(&notice) && err.lines().count() == 1,
+            code == Some(1) && err.contains(&notice) && err.lines().count() == 2,
             "{err}"
         );
     }

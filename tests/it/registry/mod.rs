@@ -2,6 +2,7 @@
 
 mod client;
 mod console;
+mod decoding;
 mod leaders;
 mod rules;
 mod running;

@@ -405,10 +405,13 @@ fn a_client_file_reaches_every_service_although_its_first_instance_is_dead() {
     team.ok(r#"echo '{"type": "record", "name": "O", "fields": [{"name": "n", "type": "int"}]}' > o.avsc"#);
     let profile = |command: &str| team.ok(&format!("{command} --profile bob"));
     profile(r#"echo '{"n": 7}' | ottla produce shop-avro --create --value-schema o.avsc"#);
-    // A script that passes the file reads and writes the same bytes as without the file's services.
+    // The file names the registry, as the profile does.
     bob(r#"echo '{"n": 7}' | ottla produce shop-bare --create --value-schema o.avsc"#);
-    assert!(bob("ottla consume shop-avro --from-beginning --exit-at-end").starts_with('\0'));
-    assert_eq!(bob("ottla schemas list"), "shop-avro-value\n");
+    assert_eq!(bob("ottla consume shop-avro"), "{\"n\":7}\n");
+    assert_eq!(
+        bob("ottla schemas list"),
+        "shop-avro-value\nshop-bare-value\n"
+    );
     profile(r#"ottla sql "CREATE STREAM s WITH (KAFKA_TOPIC='shop-avro', VALUE_FORMAT='AVRO')""#);
     assert!(profile("ottla sql 'SHOW STREAMS'").contains("shop-avro"));
     assert!(bob("ottla connect plugins").contains("FileStream"));

@@ -1,6 +1,7 @@
 //! Tests the display and key bindings of `ottla browse` on a pseudo-terminal.
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::PermissionsExt;
 
 use ottla_client_core::{ClientConfig, ClientKind, Producer, ProducerRecord};
 use ottla_wire::protocol::api_key::ApiKey;
@@ -292,15 +293,15 @@ async fn transactions_are_shown_by_the_isolation_level() {
         .expect("ends");
     }
 
-    Screen::start(call_at(&broker, "ottla browse|t"))
-        .shows(&[" 0 4 - last ", " 0 2 - aborted ", " 0 0 - first "])
-        .await;
+    Screen::start(call_at(
+        &broker,
+        "ottla browse|t|--isolation-level|read_uncommitted",
+    ))
+    .shows(&[" 0 4 - last ", " 0 2 - aborted ", " 0 0 - first "])
+    .await;
 
     // Follow mode waits for the last marker, which is written after the EndTxn response.
-    let screen = Screen::start(call_at(
-        &broker,
-        "ottla browse|t|--isolation-level|read_committed",
-    ));
+    let screen = Screen::start(call_at(&broker, "ottla browse|t"));
 
     screen
         .shows(&["VALUE"])
@@ -309,6 +310,17 @@ async fn transactions_are_shown_by_the_isolation_level() {
         .shows(&[" last ", " first "])
         .await
         .lacks("aborted")
+        .await;
+
+    producer.begin_transaction().expect("begins");
+    let record = ProducerRecord {
+        topic: "t",
+        ..Default::default()
+    };
+    let delivery = producer.send(record).await.expect("sent");
+    delivery.wait().await.expect("stored");
+    Screen::start(call_at(&broker, "ottla browse|t"))
+        .shows(&["An open transaction hides newer records"])
         .await;
 }
 
@@ -399,6 +411,9 @@ async fn an_export_reads_back_and_replaces_a_file_only_on_request() {
         .keys("e\r")
         .shows(&["Exported 301 records to orders.jsonl"])
         .await;
+    let permissions = file.metadata().expect("the file").permissions();
+    assert_eq!(permissions.mode() & 0o777, 0o600);
+
     broker
         .connect()
         .create_topic_with("again", 4, UNLIMITED_RETENTION);

@@ -267,7 +267,12 @@ async fn empty_output_on_a_terminal_is_explained() {
         .await;
     produce(&broker, "t", "x\n").await;
     assert_eq!(
-        on_terminal(call_at(&broker, "ottla consume t -g g").command, 80, "").await,
+        on_terminal(
+            call_at(&broker, "ottla consume t -g g --output plain").command,
+            80,
+            ""
+        )
+        .await,
         "x\n"
     );
 

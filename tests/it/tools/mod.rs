@@ -64,6 +64,7 @@ mod profile;
 mod queries;
 mod reassign_partitions;
 mod recognition;
+mod record_positions;
 mod regular_expressions;
 mod replica_verification;
 mod resets;

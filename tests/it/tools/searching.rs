@@ -51,8 +51,16 @@ async fn where_filters_records_and_reports_those_that_it_cannot_evaluate() {
             &format!("--topic|t|--from-beginning|--exit-at-end|{flags}"),
         )
     };
-    let (out, err) =
-        stdout_and_stderr(search("--where|.amount > 100|--select|{amount, $offset}")).await;
+    for flags in [
+        "--where|.id",
+        "--select|.id",
+        "--where|$offset > 2|--select|.id",
+    ] {
+        assert_fails(search(flags), "could not read every record").await;
+    }
+
+    let accepting = "--skip-message-on-error|--where|.amount > 100|--select|{amount, $offset}";
+    let (out, err) = stdout_and_stderr(search(accepting)).await;
     assert_eq!(
         out,
         "{\"amount\":150.10,\"offset\":1}\n{\"amount\":\"7\",\"offset\":4}\n"
@@ -66,7 +74,8 @@ async fn where_filters_records_and_reports_those_that_it_cannot_evaluate() {
          after numbers, so convert it with tonumber\n"
     );
 
-    let (out, err) = stdout_and_stderr(search("--where|.amout > 100")).await;
+    let (out, err) =
+        stdout_and_stderr(search("--skip-message-on-error|--where|.amout > 100")).await;
     assert!(
         out.is_empty()
             && err.ends_with("--where: no record had the field .amout; did you mean .amount?\n"),
@@ -86,7 +95,7 @@ async fn where_filters_records_and_reports_those_that_it_cannot_evaluate() {
     assert_eq!(
         run_ok(consume(
             &broker,
-            "--topic|t|--tail|1|--exit-at-end|--where|.id < 3|--select|.id"
+            "--topic|t|--tail|1|--exit-at-end|--skip-message-on-error|--where|.id < 3|--select|.id"
         ))
         .await,
         "2\n"
@@ -125,6 +134,24 @@ async fn where_filters_records_and_reports_those_that_it_cannot_evaluate() {
         "--where: value expected at the end",
     )
     .await;
+}
+
+#[tokio::test]
+async fn a_tombstone_is_not_an_unreadable_record() {
+    let broker = Broker::start();
+    let records = br#"[{"key": "a", "value": {"n": "x"}}, {"key": "a", "value": null}]"#;
+    run_ok(call_at(&broker, "kafka-console-producer --topic t --input json").input(records)).await;
+
+    for (flags, expected) in [
+        ("--where .n|test(\"x\")", "9;"),
+        ("--select .n|ascii_upcase", "3;"),
+        ("--select .", "9;-1;"),
+    ] {
+        let (flag, filter) = flags.split_once(' ').expect("two words");
+        let search = call_at(&broker, &format!("{ALL} --topic t --format %S; {flag}"));
+        let printed = stdout_and_stderr(search.argument(filter)).await;
+        assert_eq!(printed, (expected.to_owned(), String::new()), "{flags}");
+    }
 }
 
 #[tokio::test]
@@ -221,12 +248,11 @@ async fn numbers_with_a_schema_are_compared_as_numbers() {
             format!("{number}\n")
         );
 
-        let (_, err) = stdout_and_stderr(call_at(
+        let undecoded = call_at(
             &broker,
             &format!("{ALL} --topic {name} --where .amount>100"),
-        ))
-        .await;
-        assert!(err.contains("it may have a schema"), "{err}");
+        );
+        assert_fails(undecoded, "it may have a schema").await;
     }
 }
 

@@ -17,6 +17,12 @@ pub(crate) const ADDRESS: &str = "localhost:9092";
 pub(crate) const ADVICE: &str = "start a local broker with 'ottla serve', or select a cluster with \
                                  --bootstrap-server or 'ottla profile'";
 
+/// Returns whether these bootstrap servers are [`ADDRESS`], by its name or by its IP address.
+pub(crate) fn is_address(servers: &str) -> bool {
+    let names = [ADDRESS, "127.0.0.1:9092", "[::1]:9092"];
+    names.contains(&servers.trim())
+}
+
 /// Tracks whether this invocation fell back to the default local address.
 #[derive(Debug, Default)]
 pub(crate) struct LocalBroker {

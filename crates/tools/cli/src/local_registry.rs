@@ -12,6 +12,7 @@ use ottla_security::http::{HttpClient, Limits};
 use ottla_serdes_core as serdes;
 use ottla_serdes_core::Registry;
 use serde_json::Value;
+use tokio::sync::OnceCell;
 
 use crate::args::Connection;
 use crate::session::Session;
@@ -23,26 +24,34 @@ pub const URL: &str = "http://localhost:8081";
 /// Kept short so that an unrelated program on the registry's port cannot stall commands.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns the local registry, if neither a cluster nor a registry was configured.
+/// Returns the local registry, if none is configured and it belongs to the command's cluster.
 pub async fn find(session: &mut Session, connection: &Connection) -> Option<Registry> {
-    if !schema_registry::is_unconfigured(session, connection) {
-        return None;
-    }
+    let is_usable = schema_registry::may_use_local(session, connection) && is_verified().await;
+    is_usable.then(|| client(session, connection))?
+}
 
-    let is_same_cluster = tokio::time::timeout(PROBE_TIMEOUT, belongs_to_local_broker())
-        .await
-        .ok()??;
-    if !is_same_cluster {
-        return None;
-    }
+/// Like [`find`], but sends no request, so that a topic without schemas is read without delay. The
+/// caller must await [`is_verified`] before it uses the registry.
+pub fn unverified(session: &mut Session, connection: &Connection) -> Option<Registry> {
+    schema_registry::may_use_local(session, connection).then(|| client(session, connection))?
+}
 
-    schema_registry::find(
-        session,
-        connection,
-        &BTreeMap::from([(serdes::URL.to_owned(), URL.to_owned())]),
-    )
-    .ok()?
-    .map(Registry::discovered)
+/// Returns whether the local registry runs and belongs to the local broker. It asks only once.
+pub async fn is_verified() -> bool {
+    static IS_VERIFIED: OnceCell<bool> = OnceCell::const_new();
+
+    let probe = || async {
+        let answer = tokio::time::timeout(PROBE_TIMEOUT, belongs_to_local_broker()).await;
+        matches!(answer, Ok(Some(true)))
+    };
+    // Boxing keeps the client's large future out of the callers' per-record futures.
+    *Box::pin(IS_VERIFIED.get_or_init(probe)).await
+}
+
+fn client(session: &mut Session, connection: &Connection) -> Option<Registry> {
+    let url = BTreeMap::from([(serdes::URL.to_owned(), URL.to_owned())]);
+    let found = schema_registry::find(session, connection, &url).ok()?;
+    found.map(Registry::discovered)
 }
 
 /// Returns whether the local registry and broker have the same cluster id, or `None` if unknown.

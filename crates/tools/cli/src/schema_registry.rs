@@ -18,9 +18,9 @@ use crate::args::{Connection, REGISTRY_FLAGS, file, value};
 use crate::client_properties::{BOOTSTRAP_PROPERTIES, read_properties};
 use crate::exit::{Failure, Usage};
 use crate::profile::{ChosenBy, ChosenProfile, ProfileSelection, ProfileService, service_flag};
-use crate::secret;
 use crate::session::Session;
 use crate::suggestion::{flag, repeated_value};
+use crate::{local_broker, secret};
 
 pub use ottla_serdes_core::is_registry_property;
 
@@ -66,11 +66,7 @@ pub fn find(
     let (mut given, dropped_credentials) = merge(layers);
     let broker_list = connection.registry.broker_list.clone()?;
     let named_brokers = connection.servers()?.or(broker_list.as_deref());
-    let named_brokers = named_brokers.or_else(|| {
-        BOOTSTRAP_PROPERTIES
-            .iter()
-            .find_map(|key| given.get(*key).map(String::as_str))
-    });
+    let named_brokers = named_brokers.or_else(|| bootstrap_servers(&given));
     let variable = |name| {
         session
             .variable(name)
@@ -84,11 +80,7 @@ pub fn find(
 
     // Kafka's tools skip these URLs, so they must not change the records that a script reads or
     // writes.
-    let uses_file_service = match session.program() {
-        "ottla produce" => false,
-        "ottla consume" => session.is_for_people(),
-        program => !program.starts_with("kafka-"),
-    };
+    let uses_file_service = !session.program().starts_with("kafka-");
     let file_service =
         ProfileService::from_properties(&given, "schema-registry").filter(|_| !session.compat());
     let has_explicit_url = given.contains_key(URL) || variable(URL_ENV_VAR).is_some();
@@ -197,27 +189,45 @@ pub fn require(
     Ok(find(session, connection, own)?.ok_or_else(missing)?)
 }
 
-/// Returns whether the command uses the default local broker and has no registry setting.
-pub(crate) fn is_unconfigured(session: &Session, connection: &Connection) -> bool {
-    let selects_cluster_or_registry = |key: &String| {
-        BOOTSTRAP_PROPERTIES.contains(&key.as_str())
-            || (is_registry_property(key) && key != serdes::RULES_DISABLED)
+/// Returns whether an `ottla` command has no registry setting, and its cluster is at the default
+/// address of `ottla serve`, whether or not the user has named that address.
+pub(crate) fn may_use_local(session: &Session, connection: &Connection) -> bool {
+    let (Some(local), Ok(flag), Ok(layers), Ok(choice)) = (
+        session.local_broker(),
+        connection.servers(),
+        client_properties(connection),
+        ProfileSelection::read(session, session.requested_profile()),
+    ) else {
+        return false;
     };
-    session
-        .local_broker()
-        .is_some_and(|local| !local.is_fallback_disabled())
-        && session.requested_profile().is_none()
-        && session.variable("KAFKA_BOOTSTRAP_SERVERS").is_none()
+
+    let (given, _) = merge(layers);
+    let variable = session.variable("KAFKA_BOOTSTRAP_SERVERS");
+    let named = flag.or(bootstrap_servers(&given));
+    let profile = choice.for_registry(named.or(variable));
+    let profile_properties = profile.as_ref().map(|profile| profile.properties);
+    let servers = named
+        .or(profile_properties.and_then(bootstrap_servers))
+        .or(variable);
+    let is_local = servers.map_or(!local.is_fallback_disabled(), local_broker::is_address);
+
+    let rules_it_out = |key: &String| {
+        key == "connect.to" || (is_registry_property(key) && key != serdes::RULES_DISABLED)
+    };
+    let mut keys = profile_properties
+        .into_iter()
+        .chain([&given])
+        .flat_map(Properties::keys);
+    is_local
         && session.connect_to.is_none()
-        && connection.servers() == Ok(None)
         && connection.registry_flag().is_none()
-        && client_properties(connection).is_ok_and(|layers| {
-            !layers
-                .iter()
-                .flat_map(Properties::keys)
-                .any(selects_cluster_or_registry)
-        })
-        && ProfileSelection::read(session, None).is_ok_and(|choice| !choice.has_address())
+        && !keys.any(rules_it_out)
+}
+
+fn bootstrap_servers(properties: &Properties) -> Option<&str> {
+    BOOTSTRAP_PROPERTIES
+        .iter()
+        .find_map(|key| properties.get(*key).map(String::as_str))
 }
 
 /// Returns the registry client's properties for the `--schema-registry` flags.

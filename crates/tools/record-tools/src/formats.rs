@@ -8,7 +8,6 @@ use clap::Arg;
 use ottla_cli::args::{Options, value};
 use ottla_cli::exit::Usage;
 use ottla_client_core::consumer::ConsumerRecord;
-use ottla_java::text::exact_text;
 use ottla_schema::{CodecOptions, Schema, SchemaType};
 use ottla_serdes_core::{
     Decoder, Envelope, Framed, Notices, Part, References, Registry, SerdesError,
@@ -34,6 +33,10 @@ impl ChosenSchema {
         let chosen = ChosenSchema { schema, message };
         chosen.decoder(Part::Value, CodecOptions::default())?;
         Ok(chosen)
+    }
+
+    pub(crate) fn is_avro(&self) -> bool {
+        self.schema.schema_type() == SchemaType::Avro
     }
 
     pub(crate) fn decoder(&self, part: Part, codec: CodecOptions) -> Result<Decoder, SerdesError> {
@@ -216,15 +219,11 @@ impl PartsDecoder {
                 continue;
             }
 
-            if deserializer.write_exact(bytes, text).is_err() {
+            let Ok(json) = deserializer.to_json(bytes) else {
                 self.misfit = Some(misfit(PARTS[at], deserializer, bytes.len()));
                 continue;
-            }
-
-            // JSON has no numbers for NaN and the infinities.
-            if !deserializer.prints_json() || text == b"NaN" || text.ends_with(b"Infinity") {
-                *text = serde_json::Value::from(exact_text(text)).to_string().into();
-            }
+            };
+            *text = json;
             self.shown[at] = DataFormat::Json(None);
         }
 

@@ -27,6 +27,7 @@ mod payload;
 pub mod query;
 pub mod readable;
 pub mod record_json;
+pub mod record_row;
 pub mod remote_options;
 mod schema_options;
 pub mod schemaless;

@@ -111,6 +111,19 @@ fn is_mostly_readable(bytes: &[u8]) -> bool {
     readable * 2 > beginning.len() || (readable >= 10 && readable * 4 >= beginning.len())
 }
 
+/// Returns whether the bytes are text of several lines, such as a stack trace.
+pub fn has_several_lines(bytes: &[u8]) -> bool {
+    as_text(bytes).is_some_and(|text| text.trim_end().contains('\n'))
+}
+
+/// Renders each line of a header's text on an indented line of its own, below the header's name.
+pub fn render_lines(bytes: &[u8], each: &mut dyn FnMut(TokenKind, &str)) {
+    for line in String::from_utf8_lossy(bytes).lines() {
+        new_line(1, each);
+        render_text(line, TokenKind::Plain, Layout::Indented, each);
+    }
+}
+
 /// Checks for a zero magic byte and a nonzero schema id. Only a hint: large numbers match too.
 pub fn may_have_schema_id(bytes: &[u8]) -> bool {
     matches!(

@@ -11,13 +11,14 @@
 //! write a line by hand, a key or value may also be any other JSON, whose text is then sent, the
 //! headers an object, and the timestamp a date. The lines of `kcat -J` are read too.
 //!
-//! A schema-decoded key or value is written as arbitrary JSON and marked by `keySchemaId` or
-//! `valueSchemaId`. Importing such a line requires a schema.
+//! A decoded key or value is written as arbitrary JSON and marked by `keySchemaId` or
+//! `valueSchemaId`. Importing such a line requires a schema. Stored JSON needs no mark.
 //!
 //! Invariant: `read` round-trips the output of `write`. Any unexpected structure is an error that
 //! identifies the field, so no data is dropped silently.
 
 pub(crate) mod exported;
+pub(crate) mod kcat;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -29,10 +30,10 @@ use bytes::Bytes;
 use ottla_cli::exit::excerpt;
 use ottla_cli::time;
 use ottla_client_core::producer::ProducerRecord;
-use ottla_serdes_core::SchemaId;
+use ottla_serdes_core::{Part, SchemaId};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::suggest;
-use ottla_wire::protocol::batch::{RecordHeader, TimestampType};
+use ottla_wire::protocol::batch::RecordHeader;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
@@ -42,24 +43,6 @@ use crate::to_print::{DataFormat, PrintableRecord};
 
 /// Why a key or value cannot be imported without a schema. The console adds its own advice.
 pub const WAS_DECODED: &str = "it was decoded";
-
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct RecordToWrite<'a> {
-    pub(crate) topic: &'a str,
-    pub(crate) partition: i32,
-    pub(crate) offset: i64,
-    /// Milliseconds since the epoch, or -1 if the record has no timestamp.
-    pub(crate) timestamp: i64,
-    pub(crate) timestamp_type: TimestampType,
-    pub(crate) leader_epoch: Option<i32>,
-    /// How often the record was delivered, if it was read through a share group.
-    pub(crate) delivery_count: Option<i16>,
-    pub(crate) headers: &'a [RecordHeader],
-    pub(crate) key: Option<&'a [u8]>,
-    pub(crate) value: Option<&'a [u8]>,
-    /// For the key and the value: `Some` if decoded to JSON, with the schema id if any.
-    pub(crate) decoded: [Option<Option<SchemaId>>; 2],
-}
 
 /// A record parsed for producing. Any offset, timestamp type or leader epoch is ignored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -81,6 +64,10 @@ pub(crate) enum RecordJsonError {
          {{\"key\":\"k\",\"value\":\"v\"}}"
     )]
     Syntax { line: u64, reason: String },
+    #[error(
+        "line {line} is not UTF-8; save the file as UTF-8, or name its encoding with --encoding"
+    )]
+    NotUtf8 { line: u64 },
     #[error("line {line}: {}expected {expected}, found {found}", field_prefix(.field))]
     Shape {
         line: u64,
@@ -174,30 +161,12 @@ fn field_prefix(field: &str) -> String {
 
 /// Appends a consumed record as one newline-terminated line of JSON.
 pub fn write_line(out: &mut Vec<u8>, record: &PrintableRecord<'_>) {
-    let record = RecordToWrite {
-        topic: record.topic,
-        partition: record.partition,
-        offset: record.offset,
-        timestamp: record.timestamp,
-        timestamp_type: record.timestamp_type,
-        leader_epoch: record.leader_epoch,
-        delivery_count: record.delivery_count,
-        headers: record.headers,
-        key: record.key,
-        value: record.value,
-        decoded: record.shown.map(|shown| {
-            if let DataFormat::Json(id) = shown {
-                Some(id)
-            } else {
-                None
-            }
-        }),
-    };
-    write(out, &record);
+    write(out, record, [false; 2]);
 }
 
-/// Appends the record as one newline-terminated line of JSON.
-pub(crate) fn write(out: &mut Vec<u8>, record: &RecordToWrite<'_>) {
+/// Like [`write_line`]. `embeds` says, for the key and the value, whether stored JSON is written as
+/// JSON instead of as a string.
+pub(crate) fn write(out: &mut Vec<u8>, record: &PrintableRecord<'_>, embeds: [bool; 2]) {
     out.extend_from_slice(b"{\"topic\":");
     write_text(out, record.topic);
     append(
@@ -228,9 +197,9 @@ pub(crate) fn write(out: &mut Vec<u8>, record: &RecordToWrite<'_>) {
 
     write_headers(out, record.headers);
     out.extend_from_slice(b",\"key\":");
-    write_part(out, "key", record.key, record.decoded[0]);
+    write_part(out, Part::Key, record.key, record.shown[0], embeds[0]);
     out.extend_from_slice(b",\"value\":");
-    write_part(out, "value", record.value, record.decoded[1]);
+    write_part(out, Part::Value, record.value, record.shown[1], embeds[1]);
     out.extend_from_slice(b"}\n");
 }
 
@@ -264,23 +233,42 @@ fn write_headers(out: &mut Vec<u8>, headers: &[RecordHeader]) {
     out.push(b']');
 }
 
-/// Appends a key or value. If `decoded` is set, the bytes are JSON already, and a field with the
-/// schema id, which may be null, follows them.
+/// Appends a key or value. A decoded one is followed by a field with its schema id, or null.
 fn write_part(
     out: &mut Vec<u8>,
-    name: &str,
+    part: Part,
     bytes: Option<&[u8]>,
-    decoded: Option<Option<SchemaId>>,
+    shown: DataFormat,
+    embeds: bool,
 ) {
-    let (Some(json), Some(id)) = (bytes, decoded) else {
-        return write_bytes(out, bytes);
+    let (Some(json), DataFormat::Json(id)) = (bytes, shown) else {
+        return match bytes
+            .filter(|_| embeds)
+            .and_then(|bytes| embedded(part, bytes))
+        {
+            Some(json) => out.extend_from_slice(json.as_bytes()),
+            None => write_bytes(out, bytes),
+        };
     };
+
+    let name = part.name();
     out.extend_from_slice(json);
     match id {
         Some(SchemaId::Id(id)) => append(out, format_args!(",\"{name}SchemaId\":{id}")),
         Some(SchemaId::Guid(guid)) => append(out, format_args!(",\"{name}SchemaId\":\"{guid}\"")),
         None => append(out, format_args!(",\"{name}SchemaId\":null")),
     }
+}
+
+/// Returns stored JSON on one line, unless an import would take it for a string, bytes or null.
+fn embedded(part: Part, bytes: &[u8]) -> Option<String> {
+    let text = str::from_utf8(bytes).ok()?;
+    let parsed: Value = serde_json::from_str(text).ok().filter(is_json)?;
+    let compact: String = Tokens::new(text).collect();
+
+    // A key with other spacing would be another key, and one such as 17 is meant as text.
+    let is_exact_document = compact == text && (parsed.is_object() || parsed.is_array());
+    (part == Part::Value || is_exact_document).then_some(compact)
 }
 
 fn append(out: &mut Vec<u8>, text: fmt::Arguments<'_>) {
@@ -311,9 +299,12 @@ pub(crate) fn read(
     by_schema: [bool; 2],
 ) -> Result<ParsedRecord, RecordJsonError> {
     let at = LineContext { line };
-    let syntax = |error: serde_json::Error| RecordJsonError::Syntax {
-        line,
-        reason: parse_error_message(&error),
+    let syntax = |error: serde_json::Error| match str::from_utf8(text) {
+        Err(_) if !kcat::is_export(text) => RecordJsonError::NotUtf8 { line },
+        _ => RecordJsonError::Syntax {
+            line,
+            reason: parse_error_message(&error),
+        },
     };
 
     if !text.trim_ascii_start().starts_with(b"{") {
@@ -324,7 +315,12 @@ pub(crate) fn read(
         ));
     }
 
-    let Fields(fields) = serde_json::from_slice(text).map_err(syntax)?;
+    let Fields(fields) = serde_json::from_slice(text)
+        .or_else(|error| {
+            let valid = kcat::is_export(text).then(|| kcat::with_base64(text));
+            serde_json::from_slice(&valid.flatten().ok_or(error)?)
+        })
+        .map_err(syntax)?;
 
     // Returns the text of a value that is neither a string nor bytes.
     let as_json = |field: &str| -> Option<Bytes> {
@@ -639,6 +635,8 @@ const EXPECTED_NON_NULL_BYTES: &str = "a string or {\"base64\": \"…\"}";
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::to_print::AS_BYTES;
+    use ottla_wire::protocol::batch::TimestampType;
 
     fn read(text: &[u8], line: u64) -> Result<ParsedRecord, RecordJsonError> {
         super::read(text, line, [false; 2])
@@ -733,7 +731,7 @@ mod tests {
             (Some(&b"\\\t"[..]), Some("😀".as_bytes())),
         ] {
             let mut line = Vec::new();
-            let record = RecordToWrite {
+            let record = PrintableRecord {
                 topic: "t",
                 partition: 3,
                 offset: i64::MAX,
@@ -744,9 +742,9 @@ mod tests {
                 headers: &headers,
                 key,
                 value,
-                decoded: [None; 2],
+                shown: AS_BYTES,
             };
-            write(&mut line, &record);
+            write_line(&mut line, &record);
             assert_eq!(
                 line.iter().filter(|byte| **byte == b'\n').count(),
                 1,
@@ -765,9 +763,9 @@ mod tests {
             assert_eq!(read, expected);
 
             line.clear();
-            write(
+            write_line(
                 &mut line,
-                &RecordToWrite {
+                &PrintableRecord {
                     offset: 10,
                     delivery_count: None,
                     ..record
@@ -785,7 +783,7 @@ mod tests {
         }];
         let mut line = Vec::new();
 
-        let record = RecordToWrite {
+        let record = PrintableRecord {
             topic: "t",
             partition: 0,
             offset: 5,
@@ -796,13 +794,49 @@ mod tests {
             headers: &headers,
             key: Some(b"\xff"),
             value: None,
-            decoded: [None; 2],
+            shown: AS_BYTES,
         };
-        write(&mut line, &record);
+        write_line(&mut line, &record);
         assert_eq!(
             String::from_utf8(line).unwrap(),
             "{\"topic\":\"t\",\"partition\":0,\"offset\":5,\"timestamp\":1700000000000,\"timestampType\":\"CreateTime\",\"leaderEpoch\":0,\
              \"headers\":[{\"key\":\"a\",\"value\":\"x\"}],\"key\":{\"base64\":\"/w==\"},\"value\":null}\n"
+        );
+    }
+
+    #[test]
+    fn stored_json_is_embedded_only_if_an_import_restores_it() {
+        for (stored, as_key, as_value) in [
+            (
+                r#"{"a":1.10}"#,
+                Some(r#"{"a":1.10}"#),
+                Some(r#"{"a":1.10}"#),
+            ),
+            ("[1,\n 2]", None, Some("[1,2]")),
+            ("17", None, Some("17")),
+            ("null", None, None),
+            (r#""text""#, None, None),
+            (r#"{"base64":"AA=="}"#, None, None),
+            ("007", None, None),
+        ] {
+            let written = [Part::Key, Part::Value].map(|part| embedded(part, stored.as_bytes()));
+            assert_eq!(written.each_ref().map(Option::as_deref), [as_key, as_value]);
+        }
+    }
+
+    #[test]
+    fn only_kcats_strings_may_have_raw_bytes() {
+        let line =
+            b"{\"topic\":\"t\",\"offset\":0,\"headers\":[\"h\",\"\xff\"],\"key\":\"\xc3\xbc\",\
+                     \"payload\":\"\\u0000\xf4\\u0003\\\"\x80\"}";
+        let record = read(line, 1).unwrap();
+        assert_eq!(record.key, Some("ü".into()));
+        assert_eq!(record.value.as_deref(), Some(&b"\0\xf4\x03\"\x80"[..]));
+        assert_eq!(record.headers[0].value.as_deref(), Some(&b"\xff"[..]));
+
+        assert_eq!(
+            read(b"{\"value\":\"M\xfcller\"}", 1),
+            Err(RecordJsonError::NotUtf8 { line: 1 })
         );
     }
 

@@ -3,7 +3,7 @@
 
 use regex::bytes::{Regex, RegexBuilder};
 
-use crate::json_tokens::{Tokens, is_json};
+use crate::json_tokens::{Tokens, is_json, unescaped};
 use crate::readable::{self, Layout};
 
 const PUNCTUATION: [char; 6] = ['{', '}', '[', ']', ',', ':'];
@@ -86,6 +86,7 @@ impl TextSearch {
         self.pattern.is_match(shown.as_bytes())
             || (self.with_gaps.is_some() && is_in_json(false))
             || (has_escapes && is_in_json(true))
+            || unescaped(bytes).is_some_and(|text| self.pattern.is_match(text.as_bytes()))
     }
 
     /// Matches against the JSON's tokens, separated by `GAP` if the search text has punctuation.

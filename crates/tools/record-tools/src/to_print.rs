@@ -5,8 +5,9 @@ use ottla_client_core::consumer::{ConsumerRecord, RecordHeader, TimestampType};
 use ottla_serdes_core::SchemaId;
 
 /// Whether a key or value holds raw bytes or decoded JSON.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DataFormat {
+    #[default]
     Bytes,
     /// Decoded JSON, with the record's schema id if it has one.
     Json(Option<SchemaId>),

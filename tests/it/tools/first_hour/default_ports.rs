@@ -82,26 +82,17 @@ async fn commands_find_the_broker_and_its_registry() {
             .await
             .contains("|Ada ")
     );
-    assert_eq!(
-        user.types("ottla consume users | cat -v").await,
-        "^@^@^@^@^A^FAda\n"
-    );
-    assert_eq!(
-        user.types("ottla consume users --decode always | cat")
-            .await,
-        "{\"name\":\"Ada\"}\n"
-    );
-
-    for naming in [
-        "-b localhost:9092",
-        "-X schema.registry.url=",
-        "--decode never",
+    let decoded = "{\"name\":\"Ada\"}\n";
+    let stored = "^@^@^@^@^A^FAda\n";
+    for (flags, expected) in [
+        ("", decoded),
+        ("-b localhost:9092", decoded),
+        ("--where '.name == \"Ada\"'", decoded),
+        ("-X schema.registry.url=", stored),
+        ("--decode never", stored),
     ] {
-        assert_eq!(
-            user.types(&format!("ottla consume users {naming}")).await,
-            "0x000000000106416461\n",
-            "{naming}"
-        );
+        let piped = format!("ottla consume users {flags} | cat -v");
+        assert_eq!(user.types(&piped).await, expected, "{flags}");
     }
 
     // Another registry may have given the id of a record in another topic to another schema.
@@ -169,15 +160,15 @@ async fn bytes_that_only_look_like_a_schema_id_are_not_decoded() {
             .contains(r"\u0001\u0004Ad")
     );
 
-    // The same bytes are also left undecoded in a value, with a hint on how to decode them.
+    // The same bytes are decoded in a topic that has a subject.
     user.types(
         r#"echo '{"value": {"base64": "AAAAAAEEQWQ="}}' | ottla produce users --input json"#,
     )
     .await;
     assert!(
-        user.types("ottla consume users 2>&1")
+        user.types("ottla consume users | cat")
             .await
-            .contains("seems to have a schema")
+            .ends_with("{\"name\":\"Ad\"}\n")
     );
 
     // These bytes are both a windowed long key and the schema-encoded name "Ada Lovela".
@@ -210,6 +201,21 @@ async fn the_registry_of_another_cluster_is_not_used() {
     let _own = user.serves("ottla serve", 1).await;
     let script = r#"echo '"string"' > a.avsc
         echo '"Ada"' | ottla produce users --create --value-schema a.avsc --schema-registry http://localhost:8081
-        ottla consume users"#;
-    assert_eq!(user.types(script).await, "0x000000000106416461\n");
+        ottla consume users | cat -v"#;
+    assert_eq!(user.types(script).await, "^@^@^@^@^A^FAda\n");
+}
+
+#[tokio::test]
+async fn a_topic_without_schemas_sends_nothing_to_the_registrys_port() {
+    if !enter_own_network().await {
+        return;
+    }
+    let user = User::new();
+    let _server = user.serves("ottla serve", 1).await;
+    user.types("echo a | ottla produce t --create").await;
+
+    let silent = std::net::TcpListener::bind("127.0.0.1:8081").expect("a free port");
+    silent.set_nonblocking(true).expect("a socket");
+    assert_eq!(user.types("ottla consume t | cat").await, "a\n");
+    assert!(silent.accept().is_err(), "the consumer has connected");
 }

@@ -104,7 +104,7 @@ impl Decoder {
         bytes: &[u8],
         out: &mut Vec<u8>,
     ) -> Result<Decoded> {
-        match (&self.source, self.framed(headers, bytes)) {
+        match (&self.source, Framed::read(self.part, headers, bytes)) {
             (SchemaSource::Registry(..), None) => Ok(Decoded::NoSchema),
             (SchemaSource::Registry(_, writers), Some(framed)) => {
                 match writers.get(topic, framed.id) {
@@ -120,28 +120,6 @@ impl Decoder {
         }
     }
 
-    fn framed<'a>(&self, headers: &'a [RecordHeader], bytes: &'a [u8]) -> Option<Framed<'a>> {
-        let is_in_header = || {
-            headers
-                .iter()
-                .any(|header| header.key == self.part.header().as_bytes())
-        };
-        if self.treats_as_long(bytes) && !is_in_header() {
-            None
-        } else {
-            Framed::read(self.part, headers, bytes)
-        }
-    }
-
-    /// Returns whether bytes that look framed are treated as a long instead. Every long from 2^24
-    /// to 2^56 looks framed, so only an explicitly configured registry is consulted for them.
-    pub fn treats_as_long(&self, bytes: &[u8]) -> bool {
-        bytes.len() == size_of::<i64>()
-            && self
-                .required_registry()
-                .is_some_and(Registry::is_discovered)
-    }
-
     /// Returns the registry, if this decoder cannot work without one.
     pub fn required_registry(&self) -> Option<&Registry> {
         if let SchemaSource::Registry(registry, _) = &self.source {
@@ -153,7 +131,7 @@ impl Decoder {
 
     /// Returns the id to fetch if [`Decoder::decode`] returns a miss.
     pub fn missing(&self, topic: &str, headers: &[RecordHeader], bytes: &[u8]) -> Option<SchemaId> {
-        self.framed(headers, bytes)
+        Framed::read(self.part, headers, bytes)
             .map(|framed| framed.id)
             .filter(|id| match &self.source {
                 SchemaSource::Registry(_, writers) => writers.get(topic, *id).is_none(),

@@ -332,11 +332,7 @@ impl RecordDetail {
                 "Timestamp",
                 &format!("{} ({})", row.timestamp, row.timestamp_type.name()),
             );
-            fact("Time", &TimeFormat::Utc.text(row.timestamp));
-            let local = TimeFormat::Local.text(row.timestamp);
-            if !local.ends_with("+00:00") {
-                fact("Local time", &local);
-            }
+            fact("Time", &TimeFormat::Local.text(row.timestamp));
         }
 
         if let Some(problem) = &row.problem {
@@ -374,6 +370,9 @@ impl RecordDetail {
                 });
                 headers.push(TokenKind::Plain, ": ");
                 match &header.value {
+                    Some(value) if readable::has_several_lines(value) => {
+                        readable::render_lines(value, &mut |kind, text| headers.push(kind, text))
+                    }
                     Some(value) => headers.push_bytes(value, Layout::OneLine),
                     None => headers.push(TokenKind::Literal, "null"),
                 }

@@ -83,7 +83,7 @@ impl PromptKind {
             ),
             PromptKind::Time => (
                 "Time",
-                "Such as -15m, 08:30, 2026-01-31 or 2026-01-31T08:30+02:00. The default is UTC",
+                "Such as -15m, 08:30, 2026-01-31 or 2026-01-31T08:30+02:00. Times are local",
             ),
             PromptKind::Offset => (
                 "Offset",

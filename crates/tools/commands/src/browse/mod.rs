@@ -31,7 +31,7 @@ use ottla_cli::args::{self, Options, connection_args, value};
 use ottla_cli::exit::{Exit, Failure, Usage, one_line};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::signals::{EXIT_SIGHUP, Signals};
-use ottla_cli::{connect, schema_registry};
+use ottla_cli::{connect, local_registry, schema_registry};
 use ottla_client_core::ClientConfig;
 use ottla_client_core::admin::{Admin, IsolationLevel};
 use ottla_client_core::cluster::AutoCreate;
@@ -63,7 +63,7 @@ pub(super) fn command() -> Command {
         value(
             "isolation-level",
             "LEVEL",
-            "read_committed hides aborted and open transactions [default: read_uncommitted]",
+            "read_uncommitted shows aborted and open transactions [default: read_committed]",
         )
         .value_parser(["read_committed", "read_uncommitted"]),
     ])
@@ -112,11 +112,9 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         found => found?,
     };
 
-    let is_committed = options.value("isolation-level")? == Some("read_committed");
-    let isolation = if is_committed {
-        IsolationLevel::ReadCommitted
-    } else {
-        IsolationLevel::ReadUncommitted
+    let isolation = match options.value("isolation-level")? {
+        Some("read_uncommitted") => IsolationLevel::ReadUncommitted,
+        _ => IsolationLevel::ReadCommitted,
     };
 
     if !session.terminals.stderr {
@@ -130,11 +128,13 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     }
 
     let runtime = runtime()?;
+    // A decoder verifies the local registry at the first schema id, unless it has a file.
     let registry = registry.or_else(|| {
-        runtime.block_on(ottla_cli::local_registry::find(
-            session,
-            options.connection(),
-        ))
+        if formats.iter().all(|format| format.schema.is_none()) {
+            local_registry::unverified(session, options.connection())
+        } else {
+            runtime.block_on(local_registry::find(session, options.connection()))
+        }
     });
     let result = runtime.block_on(browse(
         session, &config, registry, formats, isolation, topic,

@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 
 use ottla_cli::exit::excerpt;
-use ottla_cli::output::{Elide, MISSING, TableCell, Tone, cut, wrap_words};
-use ottla_cli::time::{self, TimeFormat};
+use ottla_cli::output::{Elide, TableCell, Tone, wrap_words};
+use ottla_cli::time;
 use ottla_record_tools::lens::Search;
 use ottla_record_tools::readable::{self, Layout};
+use ottla_record_tools::record_row::{HEADINGS, RecordRow};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ratatui::layout::Rect;
 
@@ -16,16 +17,16 @@ use super::job::Context;
 use super::keys::{Hints, Key, PromptKind, ScrollStep, ViewRequest};
 use super::reading::export::Export;
 use super::reading::pages::Origin;
-use super::reading::row::{Part, Row};
+use super::reading::row::Row;
 use super::reading::source::Scope;
 use super::window::Window;
 
 const COLUMNS: [Column; 5] = [
-    Column::number("TIME (UTC)", 0).optional(),
-    Column::number("P", 0),
-    Column::number("OFFSET", 0),
-    Column::text("KEY", Elide::End, 0).optional(),
-    Column::text("VALUE", Elide::End, 0),
+    Column::number(HEADINGS[0], 0).optional(),
+    Column::number(HEADINGS[1], 0),
+    Column::number(HEADINGS[2], 0),
+    Column::text(HEADINGS[3], Elide::End, 0).optional(),
+    Column::text(HEADINGS[4], Elide::End, 0),
 ];
 
 /// The minimum terminal width for showing the selected record next to the list.
@@ -419,6 +420,9 @@ impl Records {
             None if window.is_following => {
                 format!("Following, {}/s · ", rate(window.per_second).text)
             }
+            None if extent.has_open_transaction => {
+                "An open transaction hides newer records · ".to_owned()
+            }
             None => String::new(),
         };
 
@@ -504,19 +508,15 @@ impl Records {
             .range(window.selection.visible(window.rows.len(), height))
             .collect();
 
-        let today = time::utc_text(SystemClock::new().now_ms());
         let cells = |row: &&Row| -> Vec<TableCell> {
-            let key = one_line(row.key.as_ref(), MISSING);
-            let value = one_line(row.value.as_ref(), "null");
-            let key = TableCell {
-                text: cut(&key.text, usize::from(area.width) / 5, Elide::Middle),
-                ..key
+            let shown = RecordRow {
+                timestamp: row.timestamp,
+                partition: row.partition,
+                offset: row.offset,
+                key: row.key.as_ref().map(|key| &key.shown()[..]),
+                value: row.value.as_ref().map(|value| &value.shown()[..]),
             };
-            let time = TableCell::with_tone(
-                time_text(row.timestamp, &today, area.width >= 110),
-                Tone::Quiet,
-            );
-            vec![time, row.partition.into(), row.offset.into(), key, value]
+            shown.cells(Some(area.width.into())).into()
         };
 
         let selected = window.selection.visible_index();
@@ -563,28 +563,6 @@ impl Records {
                 canvas.put_elided(line(area, 4 + number), &text, MUTED_STYLE);
             }
         }
-    }
-}
-
-fn one_line(part: Option<&Part>, absent: &str) -> TableCell {
-    let Some(part) = part else {
-        return TableCell::with_tone(absent, Tone::Quiet);
-    };
-    let mut cell = TableCell::default();
-    readable::render_with_guesses(part.shown(), Layout::OneLine, &mut |_, text| {
-        cell.text.push_str(text)
-    });
-    cell
-}
-
-/// Formats a time. A narrow screen omits the date for today, and otherwise the milliseconds.
-fn time_text(ms: i64, now: &str, is_wide: bool) -> String {
-    let text = TimeFormat::Utc.text(ms);
-    match text.trim_end_matches('Z').split_once('T') {
-        None => MISSING.to_owned(),
-        Some((date, time)) if is_wide => format!("{date} {time}"),
-        Some((date, time)) if now.starts_with(date) => time.to_owned(),
-        Some((date, time)) => format!("{date} {time:.8}"),
     }
 }
 

@@ -257,6 +257,20 @@ impl Deserializer {
         }
     }
 
+    /// Deserializes `bytes` into one JSON value.
+    pub(crate) fn to_json(self, bytes: &[u8]) -> Result<Vec<u8>, FormatError> {
+        let mut text = Vec::new();
+        self.write_exact(bytes, &mut text)?;
+
+        // JSON has no numbers for NaN and the infinities.
+        if !self.prints_json() || text == b"NaN" || text.ends_with(b"Infinity") {
+            text = serde_json::Value::from(exact_text(&text))
+                .to_string()
+                .into();
+        }
+        Ok(text)
+    }
+
     /// Returns the size of a value in bytes, for types with a fixed size.
     fn size(self) -> usize {
         match self {

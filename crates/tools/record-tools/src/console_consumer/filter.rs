@@ -1,6 +1,7 @@
 //! `--filter-key`, `--filter-value` and `--filter-header` select the records to print.
 //!
-//! Invariant: regexes match the deserialized text, so a numeric key is matched by its digits.
+//! Invariant: regexes match the deserialized text, so a numeric key is matched by its digits. JSON
+//! matches with or without the escapes in its strings.
 
 use ottla_cli::args::value;
 use ottla_cli::exit::Usage;
@@ -8,6 +9,7 @@ use ottla_wire::common::pattern::Pattern;
 
 use super::deserializer::Deserializer;
 use super::format_error::FormatError;
+use crate::json_tokens::unescaped;
 use crate::to_print::PrintableRecord;
 
 pub(crate) fn args() -> [clap::Arg; 3] {
@@ -71,9 +73,12 @@ fn pattern(option: &str, expression: &str) -> Result<Pattern, Usage> {
 }
 
 fn is_found_in(pattern: &Pattern, text: &[u8]) -> Result<bool, FormatError> {
-    pattern
-        .is_match_in(text)
-        .map_err(|error| FormatError::new(error.to_string()))
+    let matches = |text: &[u8]| {
+        pattern
+            .is_match_in(text)
+            .map_err(|error| FormatError::new(error.to_string()))
+    };
+    Ok(matches(text)? || unescaped(text).map_or(Ok(false), |text| matches(text.as_bytes()))?)
 }
 
 impl Condition {
@@ -308,6 +313,23 @@ mod tests {
             "!paid"
         ]));
         assert!(text(&["--filter-key", "!^17"]));
+    }
+
+    #[test]
+    fn json_matches_with_and_without_its_escapes() {
+        for (key, pattern, is_match) in [
+            (r#"{"n": "M\u00fcller"}"#, r#""n": "Müller""#, true),
+            (r#"{"n": "M\u00fcller"}"#, "u00fc", true),
+            (r#"{"n": "M\u00fcller"}"#, "!Müller", false),
+            (r#"{"body":"{\"n\":\"M\\u00fcller\"}"}"#, "Müller", true),
+            ("\u{feff}[\"a\\/b\", \"\\ud800\"]", "a/b", true),
+            (r#"["M\\u00fcller"]"#, "Müller", false),
+            (r"M\u00fcller", "Müller", false),
+        ] {
+            let flags = ["--filter-key", pattern];
+            let found = passes(&flags, [None; 3], Some(key.as_bytes()));
+            assert_eq!(found, is_match, "{pattern} in {key}");
+        }
     }
 
     #[test]

@@ -4,6 +4,8 @@
 //! `DefaultMessageFormatter`, `LoggingMessageFormatter`, `NoOpMessageFormatter`.
 
 mod columns;
+mod json;
+mod table;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -12,6 +14,8 @@ use bytes::Bytes;
 
 use columns::Columns;
 pub(super) use columns::named_deserializers;
+pub(super) use json::JsonLines;
+use table::RecordTable;
 
 use ottla_cli::exit::Usage;
 use ottla_cli::terminal::mark_trusted_bytes;
@@ -21,7 +25,6 @@ use super::coordinator_records::Kind;
 use super::deserializer::Deserializer;
 use super::format_error::FormatError;
 use super::terminal_style::TerminalStyle;
-use crate::record_json;
 use crate::template::{self, Field, Part};
 use crate::to_print::PrintableRecord;
 
@@ -32,10 +35,12 @@ pub(crate) enum Formatter {
     Logging(Columns),
     /// Prints the metadata of each record above its value.
     Verbose(Columns),
+    /// Prints one line of metadata above each value, cut to the width of the terminal.
+    WithHeading(Columns, usize),
+    Table(Columns, RecordTable),
     NoOp,
     Coordinator(Kind, &'static [u8]),
-    /// Prints each record as one line of lossless JSON.
-    Json,
+    Json(JsonLines),
     /// Prints records using a template, whose fields are formatted by `Columns`.
     Template(Vec<Part>, Columns),
 }
@@ -174,6 +179,38 @@ impl Formatter {
         Ok(Formatter::Verbose(Columns::new(&properties, false, warn)?))
     }
 
+    /// Turns the default formatter into a table. A pipe has no `screen_width`.
+    pub(super) fn into_table(self, screen_width: Option<usize>) -> Formatter {
+        match self {
+            Formatter::Default(columns) => {
+                Formatter::Table(columns, RecordTable::new(screen_width))
+            }
+            other => other,
+        }
+    }
+
+    /// Makes the default formatter print the position, time and key above each value.
+    pub(super) fn with_heading(self, screen_width: Option<usize>) -> Formatter {
+        match self {
+            Formatter::Default(columns) => {
+                Formatter::WithHeading(columns, screen_width.unwrap_or(usize::MAX))
+            }
+            other => other,
+        }
+    }
+
+    fn columns_mut(&mut self) -> Option<&mut Columns> {
+        match self {
+            Formatter::Default(columns)
+            | Formatter::Logging(columns)
+            | Formatter::Verbose(columns)
+            | Formatter::WithHeading(columns, _)
+            | Formatter::Table(columns, _)
+            | Formatter::Template(_, columns) => Some(columns),
+            Formatter::NoOp | Formatter::Coordinator(..) | Formatter::Json(_) => None,
+        }
+    }
+
     /// Returns whether a tombstone is printed exactly like an empty value.
     pub(super) fn hides_tombstones(&self) -> bool {
         let Formatter::Template(parts, columns) = self else {
@@ -196,15 +233,15 @@ impl Formatter {
             Formatter::Template(parts, _) => {
                 [Field::Key, Field::Value].map(|field| parts.contains(&Part::Field(field)))
             }
-            Formatter::Json => [true; 2],
+            Formatter::Json(_) | Formatter::WithHeading(..) | Formatter::Table(..) => [true; 2],
             Formatter::NoOp | Formatter::Coordinator(..) => [false; 2],
         }
     }
 
-    /// Returns whether the output is lossless for arbitrary bytes.
-    pub(super) fn is_lossless(&self) -> bool {
+    /// Returns whether this is a template with lengths, which can carry arbitrary bytes.
+    pub(super) fn prints_lengths(&self) -> bool {
         let Formatter::Template(parts, _) = self else {
-            return matches!(self, Formatter::Json);
+            return false;
         };
 
         [
@@ -219,10 +256,7 @@ impl Formatter {
     /// Enables printing schema ids after `id_separator`. With `hides_header_values`, header values
     /// are printed only if they have a deserializer, as in Confluent's formatters.
     pub(super) fn show_schemas(&mut self, id_separator: Option<&str>, hides_header_values: bool) {
-        if let Formatter::Default(columns)
-        | Formatter::Logging(columns)
-        | Formatter::Verbose(columns) = self
-        {
+        if let Some(columns) = self.columns_mut() {
             columns.id_separator =
                 id_separator.map(|separator| mark_trusted_bytes(separator.as_bytes()));
             columns.hides_header_values =
@@ -232,28 +266,23 @@ impl Formatter {
 
     /// Enables human-readable keys, values and headers. Templates are not affected.
     pub(super) fn enable_pretty_output(&mut self, has_color: bool, is_terminal: bool) {
-        if let Formatter::Default(columns)
-        | Formatter::Logging(columns)
-        | Formatter::Verbose(columns) = self
-        {
+        if let Some(columns) = self.columns_mut() {
             columns.style = Some(TerminalStyle::new(has_color, is_terminal));
         }
     }
 
     /// Starts each record with its topic, if the output is human-readable.
     pub(super) fn show_topics(&mut self) {
-        if let Formatter::Default(columns) = self {
+        if let Some(columns) = self.columns_mut() {
             columns.topic = true;
         }
     }
 
     /// Prepares for `--select` results, which replace the values and need no deserializer.
     pub(super) fn show_selections(&mut self) {
-        if let Formatter::Default(columns)
-        | Formatter::Logging(columns)
-        | Formatter::Verbose(columns)
-        | Formatter::Template(_, columns) = self
-        {
+        if let Formatter::Json(json) = self {
+            json.deserializers[1] = None;
+        } else if let Some(columns) = self.columns_mut() {
             columns
                 .value_deserializer
                 .take_if(|deserializer| !deserializer.is_byte_encoding());
@@ -266,12 +295,15 @@ impl Formatter {
             Formatter::Default(columns)
             | Formatter::Logging(columns)
             | Formatter::Verbose(columns)
+            | Formatter::WithHeading(columns, _)
+            | Formatter::Table(columns, _)
             | Formatter::Template(_, columns) => [
                 columns.key_deserializer,
                 columns.value_deserializer,
                 columns.headers_deserializer,
             ],
-            Formatter::NoOp | Formatter::Coordinator(..) | Formatter::Json => [None; 3],
+            Formatter::Json(json) => json.deserializers,
+            Formatter::NoOp | Formatter::Coordinator(..) => [None; 3],
         }
     }
 
@@ -284,6 +316,10 @@ impl Formatter {
         match self {
             Formatter::Default(columns) => columns.write(record, out),
             Formatter::Verbose(columns) => columns.write_verbose(record, out),
+            Formatter::WithHeading(columns, width) => {
+                columns.write_with_heading(record, *width, out)
+            }
+            Formatter::Table(columns, table) => table.write(columns, record, out),
             Formatter::Template(parts, columns) => parts.iter().try_for_each(|part| match part {
                 Part::Text(text) => {
                     out.extend_from_slice(text);
@@ -314,10 +350,7 @@ impl Formatter {
                 let value = record.value.map(Bytes::copy_from_slice);
                 kind.write(record.offset, key.as_ref(), value.as_ref(), line_end, out)
             }
-            Formatter::Json => {
-                record_json::write_line(out, record);
-                Ok(())
-            }
+            Formatter::Json(json) => json.write(record, out),
         }
     }
 }

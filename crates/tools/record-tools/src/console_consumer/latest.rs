@@ -110,8 +110,7 @@ impl LatestPerKey {
         if has_missed_tombstone && !session.quiet() {
             session.warn(
                 "some keys are not deleted, because their tombstones are in other partitions than \
-                 their values; send the tombstones again with the right --partitioner or \
-                 --partition",
+                 their values; send the tombstones again with ottla produce --tombstone",
             );
         }
         if self.without_key > 0 && !session.quiet() {

@@ -215,11 +215,17 @@ async fn consume(session: &mut Session, mut request: ConsumerRequest) -> anyhow:
     if is_taken && !matches!(end, EndReason::Stopped(StopReason::HangUp)) {
         reading.report_at_end(session, &end).await;
     }
+    let shortfall = reading.printer.shortfall();
     let count = reading.finish(session, &end);
 
     let end = close_consumer(session, request, &consumer, &stop, end).await;
     let end = close_output(session, writer, &stop, end).await;
-    report_outcome(session, request.systest_events, count, end)
+    report_outcome(
+        session,
+        request.systest_events,
+        count,
+        end.or_fail(shortfall),
+    )
 }
 
 /// Moves standard output to the writer's thread, until [`close_output`] gives it back.

@@ -23,6 +23,19 @@ pub(crate) enum EndReason {
     Failed(anyhow::Error),
 }
 
+impl EndReason {
+    /// Turns a normal end into a failure if the output is incomplete.
+    pub(crate) fn or_fail(self, shortfall: Option<Failure>) -> EndReason {
+        match (self, shortfall) {
+            // A `FormatError` sets the exit code in compatibility mode too.
+            (EndReason::Done | EndReason::Idle, Some(failure)) => {
+                EndReason::Failed(FormatError::new(failure.to_string()).into())
+            }
+            (end, _) => end,
+        }
+    }
+}
+
 impl From<anyhow::Error> for EndReason {
     fn from(error: anyhow::Error) -> EndReason {
         EndReason::Failed(error)

@@ -4,12 +4,14 @@ use std::fmt::Display;
 use std::ops::Range;
 use std::time::Duration;
 
+use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client_core::consumer::ConsumerRecord;
 use tokio::time::Instant;
 
 use super::decoding::RecordDecoder;
 use super::format_error::{FormatError, with_record_position};
+use super::formatter::Formatter;
 use super::outcome::EndReason;
 use super::progress::Progress;
 use super::request::{ConsumerRequest, StartPosition};
@@ -19,7 +21,7 @@ use super::tail::TailFilter;
 use super::writer::Writer;
 use crate::readable;
 use crate::schemaless;
-use crate::to_print::{DataFormat, PrintableRecord};
+use crate::to_print::PrintableRecord;
 
 /// The size at which the buffer is passed to the writer, even if more records are available.
 const FLUSH_BYTES: usize = 256 << 10;
@@ -136,7 +138,7 @@ impl<'a> Printer<'a> {
         let Some(is_found) = self.search.passes(record) else {
             return Ok(false);
         };
-        let selected = self.search.selected();
+        let search = &self.search;
         // `Ok(false)` here means that the search or the filter has rejected the record.
         let written = match (is_found, &mut self.decoding) {
             (Ok(false), _) => Ok(false),
@@ -145,7 +147,9 @@ impl<'a> Printer<'a> {
                 return Err(EndReason::Stopped(self.stop.now()));
             }
             (Err(error), _) => Err(error),
-            (Ok(true), None) => write_if_matching(self.request, record, selected, &mut self.buffer),
+            (Ok(true), None) => {
+                write_if_matching(self.request, record, record, search, &mut self.buffer)
+            }
             (Ok(true), Some(decoding)) => {
                 if !decoding.decode(record) {
                     return Ok(false);
@@ -153,8 +157,16 @@ impl<'a> Printer<'a> {
                 if decoding.problem().is_some() {
                     self.progress.hide();
                 }
+                let keeps_stored = decoding.keeps_stored;
                 decoding.current(session, record).and_then(|decoded| {
-                    write_if_matching(self.request, &decoded, selected, &mut self.buffer)
+                    let [with_key, with_value] =
+                        keeps_stored.map(|keeps| if keeps { *record } else { decoded });
+                    let printed = PrintableRecord {
+                        key: with_key.key,
+                        shown: &[with_key.shown[0], with_value.shown[1]],
+                        ..with_value
+                    };
+                    write_if_matching(self.request, &decoded, &printed, search, &mut self.buffer)
                 })
             }
         };
@@ -210,17 +222,36 @@ impl<'a> Printer<'a> {
 
     /// Names the flag that would decode the value of the record that was just printed.
     fn decoding_hint(&self, record: &PrintableRecord<'_>) -> Option<String> {
-        let value = record.value?;
         let decoding = self.decoding.as_ref();
-        if readable::may_have_schema_id(value) {
-            let hint = "a value seems to have a schema; --schema-registry URL prints it as JSON";
-            return decoding
-                .is_none_or(|decoding| decoding.treats_as_long(value))
-                .then(|| hint.to_owned());
+        let shown = decoding.map_or(*record, |decoding| decoding.view(record));
+        let value = shown.value?;
+        if !readable::may_have_schema_id(value) {
+            return schemaless::decoding_hint(value);
         }
 
-        let shown = decoding.map_or(*record, |decoding| decoding.view(record));
-        schemaless::decoding_hint(shown.value?)
+        let hint = match &self.request.formatter {
+            Formatter::Json(_) => "--decode always prints it as JSON",
+            _ if decoding.is_some_and(|decoding| decoding.has_failed()) => {
+                return None;
+            }
+            _ => "--schema-registry URL prints it as JSON",
+        };
+        Some(format!("a value seems to have a schema; {hint}"))
+    }
+
+    /// Returns the error with which the tool ends if its output lacks records or parts of them.
+    pub(super) fn shortfall(&self) -> Option<Failure> {
+        if self.request.skip_errors {
+            return None;
+        }
+
+        let undecoded = self.decoding.as_deref().and_then(RecordDecoder::shortfall);
+        let unsearched = || {
+            let message = "the search could not read every record";
+            self.search.has_gaps().then(|| message.to_owned())
+        };
+        let failure = Failure::new(undecoded.or_else(unsearched)?);
+        Some(failure.advise("--skip-message-on-error accepts that"))
     }
 
     /// Returns the filters of this printer, for `--tail` to count the records that pass them.
@@ -297,25 +328,28 @@ impl<'a> Printer<'a> {
     }
 }
 
-/// Formats a record that passes the filter, once per `--select` result. Returns whether it passed.
+/// Formats `record`, once per `--select` result, if its `decoded` form passes the filter. Returns
+/// whether it passed.
 #[inline]
 fn write_if_matching(
     request: &ConsumerRequest,
+    decoded: &PrintableRecord<'_>,
     record: &PrintableRecord<'_>,
-    selected: &[Vec<u8>],
+    search: &Search,
     out: &mut Vec<u8>,
 ) -> Result<bool, FormatError> {
-    if !request.filter.passes(record)? {
+    if !request.filter.passes(decoded)? {
         return Ok(false);
     }
 
-    if selected.is_empty() {
+    if search.selected().is_empty() {
         request.formatter.write(record, out)?;
     }
-    for text in selected {
+    for text in search.selected() {
+        let is_tombstone = record.value.is_none() && text == b"null";
         let with_selection = PrintableRecord {
-            value: Some(text),
-            shown: &[record.shown[0], DataFormat::Bytes],
+            value: (!is_tombstone).then_some(text.as_slice()),
+            shown: &[record.shown[0], search.selected_format],
             ..*record
         };
         request.formatter.write(&with_selection, out)?;

@@ -12,7 +12,7 @@ use ottla_serdes_core::URL;
 
 use super::client_properties::{parse_properties, resolve_renamed_option};
 use super::decoding::RecordDecoder;
-use super::formatter::{self, Formatter};
+use super::formatter::{self, Formatter, JsonLines, PROPERTY_NAMES};
 use super::mode::Mode;
 use super::schemas::{Decode, DecodingRequest, Settings};
 use super::search::Search;
@@ -61,26 +61,52 @@ pub(crate) fn parse_output_options(
 
     // `searched` has one flag for the key and one for the value.
     let mut searched = [false; 2];
+    let is_json = session.format() == Format::Json && class.is_none() && !options.has("format");
+    search.is_exported = is_json;
     if search.flag().is_some() {
         // The formatter prints the warnings about the deserializers.
         let deserializers = formatter::named_deserializers(&properties, kafka_quirks, &mut |_| {})?;
         searched = search.set_deserializers(deserializers)?;
     }
 
-    // The share consumer does not define `--verbose` and `--latest`.
+    // The share consumer does not define `--verbose`, `--latest` and `--remote`.
     let has = |flag| !options.occurrences(&[flag]).is_empty();
-    let is_json = session.format() == Format::Json;
+    let decode = match options.last("decode") {
+        Some("always") => Decode::Always,
+        Some("never") => Decode::Never,
+        _ => Decode::Auto,
+    };
+
+    // Kafka's formatters and their properties say exactly what is printed.
+    let is_pretty = mode.pretty_prints && session.format() == Format::Table;
+    let may_add_metadata = is_pretty
+        && class.is_none()
+        && confluent_format.is_none()
+        && !PROPERTY_NAMES
+            .iter()
+            .any(|name| properties.contains_key(*name));
+    let is_table = may_add_metadata && options.last("output") == Some("table");
+    let has_headings = may_add_metadata && options.is_short() && !search.has_selection();
+
+    let screen_width = session.width();
     let warn = &mut |warning: String| session.warn(warning);
     let mut formatter = if let Some(template) = options.value("format")? {
         options.conflict("format", &["formatter", "output"])?;
         Formatter::from_template(template, properties, kafka_quirks, warn)?
-    } else if is_json && class.is_none() {
-        for key in properties.keys() {
-            warn(format!(
-                "{key} has no effect on --output json, which prints records unchanged"
-            ));
+    } else if is_json {
+        let is_used =
+            |key: &&String| matches!(key.as_str(), "key.deserializer" | "value.deserializer");
+        for key in properties.keys().filter(|key| !is_used(key)) {
+            warn(format!("{key} has no effect on --output json"));
         }
-        Formatter::Json
+
+        let decodes_all = decode == Decode::Always;
+        let selects_json = search.has_selection() && !options.has("raw-output");
+        Formatter::Json(JsonLines {
+            deserializers: formatter::named_deserializers(&properties, kafka_quirks, warn)?,
+            keeps_bytes: decode == Decode::Never,
+            embeds: [decodes_all, decodes_all || selects_json],
+        })
     } else if has("verbose") {
         Formatter::verbose(properties, warn)?
     } else {
@@ -90,7 +116,15 @@ pub(crate) fn parse_output_options(
                 .or_insert_with(|| "true".to_owned());
         }
         let class = class.unwrap_or("DefaultMessageFormatter");
-        Formatter::new(class, &properties, kafka_quirks, warn)?
+        let formatter = Formatter::new(class, &properties, kafka_quirks, warn)?;
+
+        if is_table {
+            formatter.into_table(screen_width)
+        } else if has_headings {
+            formatter.with_heading(screen_width)
+        } else {
+            formatter
+        }
     };
 
     let [prints_key, prints_value] = formatter.printed();
@@ -103,21 +137,17 @@ pub(crate) fn parse_output_options(
 
     let client_properties = options.occurrences(&["command-property", "consumer-property"]);
     let request = DecodingRequest {
-        decode: match options.last("decode") {
-            Some("always") => Decode::Always,
-            Some("never") => Decode::Never,
-            _ => Decode::Auto,
-        },
+        decode,
         files: SchemaFiles::from_options(options)?,
-        printed: [
-            prints_key || options.has("filter-key"),
-            (prints_value && !search.has_selection()) || options.has("filter-value"),
-        ],
+        printed: [prints_key, prints_value && !search.has_selection()],
+        filtered: [options.has("filter-key"), options.has("filter-value")],
         searched,
         connection: options.connection(),
         has_url_property: client_properties
             .iter()
             .any(|(_, pair)| pair.starts_with(URL)),
+        is_short: options.is_short(),
+        is_remote: has("remote"),
     };
     let decoders = settings.build_decoders(session, &request, &mut formatter)?;
     search.decoding = decoders.searched;
@@ -126,7 +156,7 @@ pub(crate) fn parse_output_options(
         decoding.skip_errors();
     }
 
-    if mode.pretty_prints && session.format() == Format::Table {
+    if is_pretty {
         formatter.enable_pretty_output(session.color(), session.terminals.stdout);
     }
     Ok((formatter, decoding))

@@ -64,6 +64,7 @@ pub(super) async fn consume(
         session.warn(notice);
     }
 
+    let end = end.or_fail(printer.shortfall());
     match close_output(session, writer, stop, end).await {
         // Fail even in compatibility mode, since Kafka's tool has no `--remote` to mimic.
         EndReason::Failed(error) if request.mode.kafka_errors => Err(error),

@@ -1,7 +1,10 @@
 //! Configures schema decoding for the console consumers from flags and properties.
 //!
-//! A properties file or profile may configure a registry for other programs. That never affects
-//! byte-exact exports, and is ignored in compatibility mode.
+//! A properties file or profile may configure a registry for other programs. It is ignored in
+//! compatibility mode.
+//!
+//! Invariant: `--output json` has the stored bytes unless a flag asks to decode that part, and a
+//! terminal changes neither the registry nor what is decoded.
 
 use ottla_cli::args::{Connection, value};
 use ottla_cli::exit::{Usage, one_line};
@@ -38,9 +41,9 @@ pub(crate) fn args() -> Vec<clap::Arg> {
     )
     .value_parser(["auto", "always", "never"])
     .long_help(
-        "When to decode records with a schema as JSON. 'auto' decodes them if a registry is \
-         configured. If the registry comes from a file, a profile or the environment, piped \
-         --output json and --format with lengths keep the raw bytes [default: auto]",
+        "When to decode records with a schema as JSON. 'auto' decodes them if there is a \
+         registry, but keeps the stored bytes in --output json. With 'always', that output has the \
+         decoded values, and JSON without a schema as objects [default: auto]",
     );
     schema_registry::args()
         .into_iter()
@@ -61,12 +64,16 @@ pub(super) enum Decode {
 pub(super) struct DecodingRequest<'a> {
     pub(super) decode: Decode,
     pub(super) files: SchemaFiles<'a>,
-    /// Whether the part is printed, or a regular expression is matched against what would be.
     pub(super) printed: [bool; 2],
+    /// Whether a regular expression is matched against the part.
+    pub(super) filtered: [bool; 2],
     pub(super) searched: [bool; 2],
     pub(super) connection: &'a Connection,
     /// Whether a client property on the command line names a registry.
     pub(super) has_url_property: bool,
+    pub(super) is_short: bool,
+    /// Whether the records come from a bucket, to which the local registry is unrelated.
+    pub(super) is_remote: bool,
 }
 
 /// The decoders for printing and for searching. `None` leaves records undecoded.
@@ -81,8 +88,8 @@ pub(super) struct RecordDecoders {
 pub(super) struct Settings {
     /// Whether a Confluent formatter is in use.
     is_confluent_formatter: bool,
-    /// Whether a Confluent deserializer is configured.
-    has_deserializer: bool,
+    /// Whether a Confluent deserializer is configured, for keys and for values.
+    has_deserializer: [bool; 2],
     registry: Properties,
     codec: CodecOptions,
     /// The separator before a schema id, if ids are printed.
@@ -106,13 +113,16 @@ impl Settings {
             return Ok(settings);
         }
 
-        for key in ["key.deserializer", "value.deserializer"] {
+        for (index, key) in ["key.deserializer", "value.deserializer"]
+            .into_iter()
+            .enumerate()
+        {
             let class = properties.get(key);
             if !class.is_some_and(|class| DESERIALIZERS.contains(&class.trim())) {
                 continue;
             }
             properties.remove(key);
-            settings.has_deserializer = true;
+            settings.has_deserializer[index] = true;
 
             // The deserializer's own properties lose their prefix, but replace no general property.
             let prefix = format!("{key}.");
@@ -142,7 +152,7 @@ impl Settings {
             .unwrap_or(false)
             .then_some(separator);
 
-        if settings.is_confluent_formatter || settings.has_deserializer {
+        if settings.is_confluent_formatter || settings.has_deserializer.contains(&true) {
             schema_options::refuse_unsupported(properties)?;
         }
         Ok(settings)
@@ -159,13 +169,22 @@ impl Settings {
             request.decode == Decode::Never || matches!(formatter, Formatter::Coordinator(..));
         let deserializers = formatter.deserializers();
 
+        let is_asked_for = self.is_asked_for(session, request);
+        let keeps_stored = [0, 1].map(|index| match formatter {
+            _ if self.names_decoding(request, index) => false,
+            Formatter::Json(_) => true,
+            _ => formatter.prints_lengths() && !is_asked_for,
+        });
+
         // First load `--key-schema` and `--value-schema`. A part without a file needs a registry.
         let mut decoders: Grid<Option<Decoder>> = Default::default();
         let mut wants_registry: Grid<bool> = Default::default();
+        let mut has_avro_file = [false; 2];
         for (index, part) in PARTS.into_iter().enumerate() {
             let file_flag = flag_name(part, "schema");
             let is_decoded = !is_off && deserializers[index].is_none();
-            let is_printed = is_decoded && request.printed[index];
+            let is_shown = request.printed[index] && !keeps_stored[index];
+            let is_printed = is_decoded && (is_shown || request.filtered[index]);
             let is_searched = !is_off && request.searched[index];
 
             if request.files.paths[index].is_some() && !is_decoded && !is_searched {
@@ -182,6 +201,7 @@ impl Settings {
                 continue;
             };
 
+            has_avro_file[index] = schema.is_avro();
             let decoder_for = |purpose| schema.decoder(part, self.codec_for(purpose));
             decoders[PRINTING][index] = is_printed.then(|| decoder_for(PRINTING)).transpose()?;
             if is_searched {
@@ -196,30 +216,34 @@ impl Settings {
             }
         }
 
-        let found = if wants_registry.as_flattened().contains(&true) {
-            self.find_registry(session, request)?
-        } else if decoders.as_flattened().iter().any(Option::is_some) {
-            // A schema file needs no registry, and its decoder reports a missing one itself.
-            self.find_registry(session, request).unwrap_or(None)
+        let needs_registry = wants_registry.as_flattened().contains(&true);
+        let has_file = decoders.as_flattened().iter().any(Option::is_some);
+        let found = if needs_registry || has_file {
+            self.find_registry(session, request, is_asked_for)
         } else {
-            None
+            Ok(None)
         };
 
-        if let Some((registry, is_asked_for)) = found {
-            for file_decoder in decoders.as_flattened_mut().iter_mut().flatten() {
-                file_decoder.enable_id_lookup(&registry);
+        // Bad registry settings must not block reading a topic without schemas, so they are only
+        // reported for a record that has one.
+        let (registry, missing_registry) = match found {
+            Ok(registry) => {
+                let is_required = self.names_decoding(request, 1);
+                let reason = "there is no schema registry; add --schema-registry URL";
+                (registry, is_required.then(|| reason.to_owned()))
             }
+            Err(error) if (is_asked_for && needs_registry) || has_avro_file.contains(&true) => {
+                return Err(error);
+            }
+            Err(error) => {
+                let reason = format!("the schema registry cannot be used: {}", one_line(&error));
+                (None, Some(reason))
+            }
+        };
 
-            // A lossless export keeps the stored bytes, unless decoding was requested explicitly.
-            let is_exact_export = formatter.is_lossless() && !session.terminals.stdout;
-            if is_exact_export && !is_asked_for {
-                if wants_registry[PRINTING].contains(&true) && !session.quiet() {
-                    session.warn(
-                        "this output keeps the bytes of records with a schema; --decode always \
-                         prints them as JSON",
-                    );
-                }
-                wants_registry[PRINTING] = [false; 2];
+        if let Some(registry) = &registry {
+            for file_decoder in decoders.as_flattened_mut().iter_mut().flatten() {
+                file_decoder.enable_id_lookup(registry);
             }
 
             for purpose in [PRINTING, SEARCHING] {
@@ -237,28 +261,44 @@ impl Settings {
             decoder.share_notices(&notices);
         }
 
-        let record_decoder = |decoders: [Option<Decoder>; 2], policy| {
-            let has_decoder = decoders.iter().any(Option::is_some);
-            has_decoder.then(|| Box::new(RecordDecoder::new(decoders, policy)))
+        let mut record_decoder = |purpose: usize, policy| {
+            let decoders = std::mem::take(&mut decoders[purpose]);
+            let missing_registry = missing_registry
+                .clone()
+                .filter(|_| wants_registry[purpose][1]);
+            if decoders.iter().all(Option::is_none) && missing_registry.is_none() {
+                return None;
+            }
+
+            let mut decoding = Box::new(RecordDecoder::new(decoders, policy));
+            decoding.missing_registry = missing_registry;
+            decoding.writer_registry =
+                has_avro_file.map(|is_avro| registry.clone().filter(|_| is_avro));
+            Some(decoding)
         };
+
+        let likely = ErrorPolicy::Likely { is_asked_for };
         let policy = if self.is_confluent_formatter {
             ErrorPolicy::Named
         } else {
-            ErrorPolicy::Mixed
+            likely
         };
+        let searched = record_decoder(SEARCHING, likely);
+        let mut printed = record_decoder(PRINTING, policy);
 
-        let [printed, searched] = decoders;
-        let printed = record_decoder(printed, policy);
-        if printed.is_some() {
+        if let Some(decoding) = &mut printed {
+            decoding.keeps_stored = keeps_stored;
+            decoding.is_key_optional =
+                matches!(formatter, Formatter::WithHeading(..)) && !request.filtered[0];
+            // Kafka's tool prints any bytes, and scripts that ask for no decoding rely on that.
+            decoding.fails = request.is_short || is_asked_for || has_file;
+
             let is_pretty = Mode::of(session).pretty_prints && session.is_for_people();
             let hides_header_values = self.is_confluent_formatter && !is_pretty;
             formatter.show_schemas(self.id_separator.as_deref(), hides_header_values);
         }
 
-        Ok(RecordDecoders {
-            printed,
-            searched: record_decoder(searched, ErrorPolicy::Mixed),
-        })
+        Ok(RecordDecoders { printed, searched })
     }
 
     fn codec_for(&self, purpose: usize) -> CodecOptions {
@@ -267,58 +307,52 @@ impl Settings {
         codec
     }
 
-    /// Returns the schema registry, and whether the command line explicitly requested decoding.
+    /// Returns whether the arguments ask to decode the key (0) or the value (1) in any output.
+    fn names_decoding(&self, request: &DecodingRequest<'_>, index: usize) -> bool {
+        request.decode == Decode::Always
+            || self.is_confluent_formatter
+            || self.has_deserializer[index]
+            || request.files.paths[index].is_some()
+    }
+
+    /// Returns whether the command line itself asks for a registry.
+    fn is_asked_for(&self, session: &Session, request: &DecodingRequest<'_>) -> bool {
+        let has_url_property = self.registry.contains_key(URL) || request.has_url_property;
+        (Mode::of(session).discovers_registry && has_url_property)
+            || self.is_confluent_formatter
+            || self.has_deserializer.contains(&true)
+            || request.connection.registry_flag().is_some()
+            || request.decode == Decode::Always
+    }
+
+    /// Returns the configured schema registry, or else the local one.
     fn find_registry(
         &self,
         session: &mut Session,
         request: &DecodingRequest<'_>,
-    ) -> anyhow::Result<Option<(Registry, bool)>> {
-        let mode = Mode::of(session);
-        let always_decodes = request.decode == Decode::Always;
-        let has_file = request.files.paths != [None; 2];
-        if self.has_deserializer || (always_decodes && !has_file && !self.is_confluent_formatter) {
-            let mut registry =
-                schema_registry::require(session, request.connection, &self.registry);
-            if registry.is_err() && always_decodes && self.registry.is_empty() {
-                let local = runtime()?.block_on(local_registry::find(session, request.connection));
-                registry = local.map_or(registry, Ok);
-            }
-            return Ok(Some((registry?, true)));
-        }
-
-        let has_url_property = self.registry.contains_key(URL) || request.has_url_property;
-        let is_asked_for = (mode.discovers_registry && has_url_property)
-            || self.is_confluent_formatter
-            || request.connection.registry_flag().is_some()
-            || always_decodes;
-        if is_asked_for {
-            let found = schema_options::registry(
-                session,
-                request.connection,
-                &self.registry,
-                self.is_confluent_formatter,
-            )?;
-            return Ok(found.map(|registry| (registry, true)));
-        }
-        if !mode.discovers_registry {
+        is_asked_for: bool,
+    ) -> anyhow::Result<Option<Registry>> {
+        if !is_asked_for && !Mode::of(session).discovers_registry {
             return Ok(None);
         }
 
-        let found = match schema_registry::find(session, request.connection, &self.registry) {
-            // Piped output must not depend on whether a registry happens to be running.
-            Ok(None) if session.is_for_people() && self.registry.is_empty() => {
-                runtime()?.block_on(local_registry::find(session, request.connection))
-            }
-            Ok(found) => found,
-            // Only warn, so that bad registry settings do not block reading schemaless topics.
-            Err(error) => {
-                session.warn(format_args!(
-                    "the schema registry cannot be used, so records are not decoded with it: {}",
-                    one_line(&error)
-                ));
-                None
-            }
-        };
-        Ok(found.map(|registry| (registry, false)))
+        let connection = request.connection;
+        let is_confluents = self.is_confluent_formatter;
+        let mut found =
+            schema_options::registry(session, connection, &self.registry, is_confluents)?;
+
+        // A decoder verifies the local registry at the first schema id, unless it has a file.
+        if found.is_none() && self.registry.is_empty() && !request.is_remote {
+            found = if request.files.paths == [None; 2] {
+                local_registry::unverified(session, connection)
+            } else {
+                runtime()?.block_on(local_registry::find(session, connection))
+            };
+        }
+
+        if found.is_none() && self.has_deserializer.contains(&true) {
+            return schema_registry::require(session, connection, &self.registry).map(Some);
+        }
+        Ok(found)
     }
 }

@@ -18,7 +18,7 @@ use super::format_error::FormatError;
 use super::key::KeySearch;
 use super::stop::StopSignal;
 use super::unknown_fields::UnknownFields;
-use crate::query::{AbortReason, Query};
+use crate::query::{AbortReason, Problem, Query};
 use crate::to_print::{DataFormat, PrintableRecord};
 
 /// Returns `--where`, `--select` and the flag for raw string output.
@@ -32,8 +32,8 @@ pub(crate) fn args() -> [clap::Arg; 3] {
         .long_help(
             "Filter with a jq condition: '.amount > 100'. The input is the value, parsed as JSON \
              or decoded with its schema. $key, $headers, $topic, $partition, $offset and \
-             $timestamp are also available. Can be repeated. Records that are not JSON or cause an \
-             error are skipped and counted",
+             $timestamp are also available. Can be repeated. If a record is not JSON or causes an \
+             error, it is skipped, and the exit code is 1 unless you add --skip-message-on-error",
         ),
         value(
             "select",
@@ -59,6 +59,13 @@ pub(crate) struct Search {
     pub(super) decoding: Option<Box<RecordDecoder>>,
     /// The `--select` results for the last matching record.
     selected: Vec<Vec<u8>>,
+    /// Whether the value behind `selected` was decoded, and by which schema.
+    pub(super) selected_format: DataFormat,
+    /// Whether the output is JSON records, which an import must be able to tell from plain text.
+    pub(super) is_exported: bool,
+    undecodable: Problem,
+    /// Whether a report so far has named records that could not be searched completely.
+    has_reported_gaps: bool,
     /// The unknown fields of non-matching records. Those of matches are counted when printed.
     unsearched: UnknownFields,
 }
@@ -108,14 +115,16 @@ impl Search {
                 .chain(&self.selection)
                 .any(|query| query.reads()[part])
         };
+        // An export marks the result of a value with a schema, even if the filter ignores it.
+        let needs_value = reads(1) || (self.is_exported && self.has_selection());
         let needs_decoding = [
             key.is_none() && (self.key.is_some() || reads(0)),
-            value.is_none_or(Deserializer::is_byte_encoding) && reads(1),
+            value.is_none_or(Deserializer::is_byte_encoding) && needs_value,
         ];
 
         self.deserializers = [
             key.filter(|_| reads(0)),
-            value.filter(|value| value.prints_json() && reads(1)),
+            value.filter(|value| value.prints_json() && needs_value),
             headers,
         ];
         Ok(needs_decoding)
@@ -159,6 +168,7 @@ impl Search {
     pub(super) fn restart(&mut self) {
         self.queries().for_each(Query::restart);
         self.unsearched = UnknownFields::default();
+        self.undecodable = Problem::default();
     }
 
     /// Returns whether a record passes, or `None` if its schemas have to be fetched first.
@@ -194,6 +204,13 @@ impl Search {
         if let Some(key) = &mut self.key
             && !key.matches(record, &decoded)
         {
+            return Ok(false);
+        }
+
+        let has_query = !self.conditions.is_empty() || self.selection.is_some();
+        let problem = self.decoding.as_deref().and_then(RecordDecoder::problem);
+        if let Some(problem) = problem.filter(|_| has_query) {
+            self.undecodable.add(record, &format!(": {problem}"));
             return Ok(false);
         }
 
@@ -241,8 +258,19 @@ impl Search {
         let Some(selection) = &mut self.selection else {
             return Ok(true);
         };
+        if self.is_exported && record.value.is_none() {
+            // Without its tombstone, a copy would keep a deleted key.
+            self.selected.clear();
+            return Ok(true);
+        }
+
+        self.selected_format = match value_deserializer {
+            Some(_) => DataFormat::Json(None),
+            None => decoded.shown[1],
+        };
+        let must_be_json = self.is_exported && self.selected_format != DataFormat::Bytes;
         self.selected = selection
-            .select(&input, self.is_raw)
+            .select(&input, self.is_raw && !must_be_json)
             .map_err(|reason| stopped("select", reason))?;
         Ok(!self.selected.is_empty())
     }
@@ -261,11 +289,24 @@ impl Search {
                 session.warn(notice);
             }
         }
+        if let Some(records) = self.undecodable.records() {
+            session.warn(format_args!("the search skipped {records}"));
+        }
         if let Some(notice) = self.unsearched.notice("the search has not seen") {
             session.warn(notice);
         }
 
+        self.has_reported_gaps = self.has_gaps();
         self.restart();
+    }
+
+    /// Returns whether matches may be missing, because some records could not be read completely.
+    pub(super) fn has_gaps(&self) -> bool {
+        let mut queries = self.conditions.iter().chain(&self.selection);
+        self.has_reported_gaps
+            || queries.any(Query::has_skipped)
+            || self.undecodable.records().is_some()
+            || !self.unsearched.is_empty()
     }
 }
 

@@ -43,7 +43,11 @@ impl TerminalStyle {
 
     /// Appends text that is not part of a record.
     pub(super) fn label(&self, text: &str, out: &mut Vec<u8>) {
-        out.extend_from_slice(paint(text, Tone::Quiet, !self.codes.is_empty()).as_bytes());
+        self.paint(text, Tone::Quiet, out);
+    }
+
+    pub(super) fn paint(&self, text: &str, tone: Tone, out: &mut Vec<u8>) {
+        out.extend_from_slice(paint(text, tone, !self.codes.is_empty()).as_bytes());
     }
 
     pub(super) fn write(&self, bytes: &[u8], layout: Layout, out: &mut Vec<u8>) {
@@ -52,18 +56,26 @@ impl TerminalStyle {
         } else {
             readable::render_tokens
         };
+        render(bytes, layout, &mut |kind, text| self.token(kind, text, out));
+    }
 
-        render(bytes, layout, &mut |kind, text| match self
-            .codes
-            .iter()
-            .find(|(colored, _)| *colored == kind)
-        {
+    /// Appends a header's value. A pipe gets it on one line, so that `grep` finds all of it.
+    pub(super) fn write_header(&self, bytes: &[u8], out: &mut Vec<u8>) {
+        if self.guesses && readable::has_several_lines(bytes) {
+            readable::render_lines(bytes, &mut |kind, text| self.token(kind, text, out));
+        } else {
+            self.write(bytes, Layout::OneLine, out);
+        }
+    }
+
+    fn token(&self, kind: TokenKind, text: &str, out: &mut Vec<u8>) {
+        match self.codes.iter().find(|(colored, _)| *colored == kind) {
             Some((_, code)) => {
                 out.extend_from_slice(code);
                 out.extend_from_slice(text.as_bytes());
                 out.extend_from_slice(&self.reset);
             }
             None => out.extend_from_slice(text.as_bytes()),
-        });
+        }
     }
 }

@@ -30,9 +30,13 @@ impl UnknownFields {
         self.records += 1;
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.records == 0
+    }
+
     /// Builds the warning message. `effect` describes what happened to the unknown fields.
     pub(super) fn notice(&self, effect: &str) -> Option<String> {
-        if self.records == 0 {
+        if self.is_empty() {
             return None;
         }
 

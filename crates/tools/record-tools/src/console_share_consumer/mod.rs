@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use ottla_cli::args::Options;
 use ottla_cli::connect;
-use ottla_cli::exit::{Exit, one_line};
+use ottla_cli::exit::{Exit, Failure, one_line};
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client_core::admin::Admin;
@@ -113,6 +113,13 @@ async fn consume(session: &mut Session, mut request: ShareConsumerArgs) -> anyho
 
     let mut end = reading.run(session, &mut writer).await;
     let count = reading.count;
+    let undecoded = reading
+        .decoding
+        .as_deref()
+        .and_then(RecordDecoder::shortfall);
+    let shortfall =
+        undecoded.map(|message| Failure::new(message).advise("--decode never prints the bytes"));
+
     // After a stop request, closing gets only a short time.
     let hurry = async {
         stop.wait().await;
@@ -126,7 +133,12 @@ async fn consume(session: &mut Session, mut request: ShareConsumerArgs) -> anyho
     }
 
     let end = close_output(session, writer, &stop, end).await;
-    report_outcome(session, request.systest_events, count, end)
+    report_outcome(
+        session,
+        request.systest_events,
+        count,
+        end.or_fail(shortfall),
+    )
 }
 
 /// Tells the user, before this member joins, that it will take records from other members.

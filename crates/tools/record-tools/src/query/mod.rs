@@ -31,6 +31,7 @@ use ottla_java::text::exact_text;
 
 use crate::to_print::{DataFormat, PrintableRecord};
 use metered::{Context, Metered};
+pub(crate) use tally::Problem;
 use tally::QueryDiagnostics;
 use value::Value;
 
@@ -122,6 +123,11 @@ impl Query {
         self.tally.notices(name)
     }
 
+    /// Returns whether a record was skipped because it is not JSON or the filter failed on it.
+    pub(crate) fn has_skipped(&self) -> bool {
+        self.tally.has_skipped()
+    }
+
     /// Resets the diagnostics, because the records will be read again.
     pub fn restart(&mut self) {
         self.tally = QueryDiagnostics::new(&self.compiled.reach.paths);
@@ -176,7 +182,11 @@ impl Query {
         let Some(reason) = failure? else {
             return Ok(true);
         };
-        self.tally.failed.add(record, &format!(": {reason}"));
+
+        // A filter that expects a value fails on a tombstone, which simply does not match.
+        if record.value.is_some() || !self.reads()[1] {
+            self.tally.failed.add(record, &format!(": {reason}"));
+        }
         Ok(false)
     }
 

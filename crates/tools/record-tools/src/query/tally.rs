@@ -9,13 +9,13 @@ use crate::to_print::PrintableRecord;
 
 /// How many records had a problem, and a description of the first.
 #[derive(Default)]
-pub(super) struct Problem {
+pub(crate) struct Problem {
     count: u64,
     first: String,
 }
 
 impl Problem {
-    pub(super) fn add(&mut self, record: &PrintableRecord<'_>, more: &str) {
+    pub(crate) fn add(&mut self, record: &PrintableRecord<'_>, more: &str) {
         if self.count == 0 {
             self.first = format!(
                 "offset {} of {}-{}{more}",
@@ -26,7 +26,7 @@ impl Problem {
     }
 
     /// Formats the count and the first record's position for a warning.
-    fn records(&self) -> Option<String> {
+    pub(crate) fn records(&self) -> Option<String> {
         match self.count {
             0 => None,
             1 => Some(format!("1 record, at {}", self.first)),
@@ -64,6 +64,10 @@ impl QueryDiagnostics {
                 .retain(|path| resolve_path(value, path).0 < path.len());
             self.sample.get_or_insert_with(|| text.to_vec());
         }
+    }
+
+    pub(super) fn has_skipped(&self) -> bool {
+        self.not_json.count > 0 || self.failed.count > 0
     }
 
     /// Returns the warnings about skipped records and unseen fields. Each starts with `name`.

@@ -56,9 +56,9 @@ impl Export {
         // Check the directory first, so that the error does not name the temporary file.
         folder.metadata()?;
 
-        // Preserve the permissions of the file being replaced.
+        // Records are private, but a file that is replaced keeps its permissions.
         let mode = path.metadata().ok().and_then(|old| files::mode(&old));
-        let mut options = files::options_with_mode(mode.unwrap_or(0o666) & 0o777);
+        let mut options = files::options_with_mode(mode.unwrap_or(0o600) & 0o777);
         options.write(true).create_new(true);
 
         let (file, temporary) = tempfile::Builder::new()

@@ -40,6 +40,8 @@ pub(in crate::browse) struct Extent {
     pub(in crate::browse) topic_id: Uuid,
     pub(in crate::browse) partitions: usize,
     pub(in crate::browse) records: i64,
+    /// Only the page of the newest records finds this out.
+    pub(in crate::browse) has_open_transaction: bool,
 }
 
 fn extent(topic_id: Uuid, bounds: &Ranges) -> Extent {
@@ -47,6 +49,7 @@ fn extent(topic_id: Uuid, bounds: &Ranges) -> Extent {
         topic_id,
         partitions: bounds.len(),
         records: bounds.values().map(|range| range.end - range.start).sum(),
+        has_open_transaction: false,
     }
 }
 
@@ -141,7 +144,17 @@ async fn start_scan(
     direction: Direction,
 ) -> Result<(PageReader, Extent), String> {
     source.forget_partitions();
+    // These are listed first, so that a record that arrives meanwhile does not look uncommitted.
+    let uncommitted_ends = match origin {
+        Origin::Newest => source.uncommitted_ends().await?,
+        _ => Offsets::new(),
+    };
     let bounds = source.bounds().await?;
+    let has_open_transaction = uncommitted_ends.iter().any(|(partition, end)| {
+        bounds
+            .get(partition)
+            .is_some_and(|stable| stable.end < *end)
+    });
     let topic_id = source.topic_id().await?;
 
     let by_time = match origin {
@@ -178,7 +191,10 @@ async fn start_scan(
 
     Ok((
         PageReader::new(source, direction, ranges.collect()),
-        extent(topic_id, &bounds),
+        Extent {
+            has_open_transaction,
+            ..extent(topic_id, &bounds)
+        },
     ))
 }
 

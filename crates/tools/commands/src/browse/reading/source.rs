@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use ottla_client_core::admin::OffsetSpec;
+use ottla_client_core::admin::{IsolationLevel, OffsetSpec};
 use ottla_client_core::cluster::AutoCreate;
 use ottla_client_core::{
     ClientError, ConsumerRecord, PeekRequest, PeekedBatches, TopicPartition, peek,
@@ -83,6 +83,23 @@ impl Source {
 
     /// Lists the offset of each partition in scope. Fails if one of them has no leader.
     pub(super) async fn offsets(&self, spec: OffsetSpec) -> Result<Offsets, String> {
+        self.offsets_at(spec, self.context.isolation).await
+    }
+
+    /// Returns the ends including open transactions, if those are hidden.
+    pub(super) async fn uncommitted_ends(&self) -> Result<Offsets, String> {
+        if self.context.isolation == IsolationLevel::ReadUncommitted {
+            return Ok(Offsets::new());
+        }
+        self.offsets_at(OffsetSpec::Latest, IsolationLevel::ReadUncommitted)
+            .await
+    }
+
+    async fn offsets_at(
+        &self,
+        spec: OffsetSpec,
+        isolation: IsolationLevel,
+    ) -> Result<Offsets, String> {
         let Scope {
             topic: name,
             partition: chosen,
@@ -119,7 +136,7 @@ impl Source {
         }
 
         let mut offsets = Offsets::new();
-        for (partition, listed) in admin.list_offsets(&specs, self.context.isolation).await {
+        for (partition, listed) in admin.list_offsets(&specs, isolation).await {
             offsets.insert(
                 partition.partition,
                 listed.map_err(|error| self.explain(&error))?.offset,

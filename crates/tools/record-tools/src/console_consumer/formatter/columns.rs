@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_cli::exit::Usage;
+use ottla_cli::output::{Elide, cut};
 use ottla_cli::terminal::mark_trusted_bytes;
 use ottla_cli::time::TimeFormat;
 use ottla_wire::common::suggest;
@@ -12,6 +13,7 @@ use crate::console_consumer::deserializer::{self, Deserializer, append};
 use crate::console_consumer::format_error::FormatError;
 use crate::console_consumer::terminal_style::TerminalStyle;
 use crate::readable::Layout;
+use crate::record_row::{one_line, time_text};
 use crate::template::Field;
 use crate::to_print::{DataFormat, PrintableRecord};
 
@@ -223,6 +225,38 @@ impl Columns {
         Ok(())
     }
 
+    /// Appends one dim line with the position, time and key, and then the value.
+    pub(super) fn write_with_heading(
+        &self,
+        record: &PrintableRecord<'_>,
+        screen_width: usize,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FormatError> {
+        let mut facts = vec![
+            format!("partition {}", record.partition),
+            format!("offset {}", record.offset),
+            time_text(record.timestamp, false),
+        ];
+        if self.topic {
+            facts.insert(0, record.topic.to_owned());
+        }
+        if record.value.is_none() {
+            facts.push("tombstone".to_owned());
+        }
+        if let Some(key) = record.key {
+            // A pipe does not get the key, so a key that does not fit must not fail here either.
+            let text = self.text(self.key_deserializer, record.key);
+            let text = one_line(text.as_deref().unwrap_or(key), true);
+            facts.push(format!("key {text}"));
+        }
+
+        if let Some(style) = &self.style {
+            style.label(&cut(&facts.join("  "), screen_width, Elide::End), out);
+            out.push(b'\n');
+        }
+        self.write_value(record, out)
+    }
+
     /// Appends a line for the position and time, the key and each header, and then the value.
     pub(super) fn write_verbose(
         &self,
@@ -231,15 +265,6 @@ impl Columns {
     ) -> Result<(), FormatError> {
         let plain = TerminalStyle::default();
         let style = self.style.as_ref().unwrap_or(&plain);
-
-        // Escape keys and headers even when piped, to keep each on one line.
-        let line = |deserializer, bytes, out: &mut Vec<u8>| {
-            let mut text = Vec::new();
-            self.bytes(deserializer, bytes, &mut text)?;
-            style.write(&text, Layout::OneLine, out);
-            out.push(b'\n');
-            Ok::<(), FormatError>(())
-        };
 
         let PrintableRecord {
             topic,
@@ -260,21 +285,33 @@ impl Columns {
 
         if self.key && record.key.is_some() {
             style.label("key: ", out);
-            line(self.key_deserializer, record.key, out)?;
+            let key = self.text(self.key_deserializer, record.key)?;
+            style.write(&key, Layout::OneLine, out);
+            out.push(b'\n');
         }
         for header in record.headers.iter().filter(|_| self.headers) {
             style.label("header: ", out);
             style.write(&header.key, Layout::OneLine, out);
             out.push(b'=');
-            line(self.headers_deserializer, header.value.as_deref(), out)?;
+            let value = self.text(self.headers_deserializer, header.value.as_deref())?;
+            style.write_header(&value, out);
+            out.push(b'\n');
         }
 
         if self.value {
-            self.column(self.value_deserializer, record.value, Layout::Indented, out)?;
-            let [_, value_format] = *record.shown;
-            self.schema_id(value_format, b"null", out);
-            out.push(b'\n');
+            self.write_value(record, out)?;
         }
+        out.push(b'\n');
+        Ok(())
+    }
+
+    fn write_value(
+        &self,
+        record: &PrintableRecord<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FormatError> {
+        self.column(self.value_deserializer, record.value, Layout::Indented, out)?;
+        self.schema_id(record.shown[1], b"null", out);
         out.push(b'\n');
         Ok(())
     }
@@ -353,13 +390,22 @@ impl Columns {
                 Ok(())
             }
             (Some(style), Some(Deserializer::Schemaless(_) | Deserializer::Mixed), Some(_)) => {
-                let mut text = Vec::new();
-                self.bytes(deserializer, bytes, &mut text)?;
-                style.write(&text, layout, out);
+                style.write(&self.text(deserializer, bytes)?, layout, out);
                 Ok(())
             }
             _ => self.bytes(deserializer, bytes, out),
         }
+    }
+
+    /// Returns the deserialized bytes, or the null literal.
+    pub(super) fn text(
+        &self,
+        deserializer: Option<Deserializer>,
+        bytes: Option<&[u8]>,
+    ) -> Result<Vec<u8>, FormatError> {
+        let mut text = Vec::new();
+        self.bytes(deserializer, bytes, &mut text)?;
+        Ok(text)
     }
 
     /// Appends the deserialized bytes, or the null literal.
