@@ -6,7 +6,7 @@ use ottla_client_core::producer::ProducerRecord;
 
 use super::{JsonRecordSplitter, RecordEncoder, Request, SendLoop};
 use crate::console_producer::input::reject_nul;
-use crate::record_json::{self, ParsedRecord, RecordJsonError, WAS_DECODED};
+use crate::record_json::{self, ParsedRecord, RecordJsonError, WAS_DECODED, kcat};
 use crate::schema_options::PARTS;
 
 impl SendLoop<'_> {
@@ -19,7 +19,9 @@ impl SendLoop<'_> {
         if let Err(error) = reject_nul(line, self.line) {
             return Ok(Err(error));
         }
-        if let Err(error) = session.encoding().validate(line, self.line) {
+        if let Err(error) = session.encoding().validate(line, self.line)
+            && !kcat::is_export(line)
+        {
             return Ok(Err(error.into()));
         }
 
@@ -126,7 +128,9 @@ impl SendLoop<'_> {
             }
 
             // The fragments of a long line can end within a character, so they were not checked.
-            if let Err(error) = session.encoding().validate(&text, line) {
+            if let Err(error) = session.encoding().validate(&text, line)
+                && !kcat::is_export(&text)
+            {
                 return Ok(Err(error.into()));
             }
 
