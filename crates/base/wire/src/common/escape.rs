@@ -127,13 +127,18 @@ fn powershell_word(text: &str) -> String {
 fn powershell_quoted(text: &str) -> String {
     // PowerShell also takes the typographic quotes for quotes.
     let is_single_quote = |character| matches!(character, '\'' | '\u{2018}'..='\u{201b}');
-    if !text.contains(is_single_quote) && !text.contains(is_terminal_control) {
+    // The command may be pasted into `cmd`, whose operators only double quotes disable.
+    let is_safe_in_cmd = !text.contains(['&', '|', '<', '>', '^', '%', '!'])
+        && text.matches('"').count().is_multiple_of(2);
+    if is_safe_in_cmd && !text.contains(is_single_quote) && !text.contains(is_terminal_control) {
         return format!("'{text}'");
     }
 
     let escape = |character| match character {
-        '`' | '$' | '"' | '\'' | '\u{2018}'..='\u{201e}' => format!("`{character}"),
-        _ if is_terminal_control(character) => format!("$([char]{})", u32::from(character)),
+        '`' | '$' | '\'' | '\u{2018}'..='\u{201e}' => format!("`{character}"),
+        _ if is_terminal_control(character) || matches!(character, '"' | '%' | '!') => {
+            format!("$([char]{})", u32::from(character))
+        }
         _ => character.to_string(),
     };
     format!("\"{}\"", text.chars().map(escape).collect::<String>())
@@ -238,6 +243,11 @@ mod tests {
             ("$(calc) `a", "'$(calc) `a'"),
             ("it's $a", "\"it`'s `$a\""),
             ("\u{2019};calc;\u{201d}", "\"`\u{2019};calc;`\u{201d}\""),
+            (r#"{"a":1}"#, r#"'{"a":1}'"#),
+            ("a&calc", r#""a&calc""#),
+            (r#""&calc&""#, r#""$([char]34)&calc&$([char]34)""#),
+            (r#"a""#, r#""a$([char]34)""#),
+            ("%PATH%", r#""$([char]37)PATH$([char]37)""#),
             ("a\nb`", "\"a$([char]10)b``\""),
         ] {
             assert_eq!(powershell_word(text), expected);
