@@ -183,8 +183,10 @@ impl PartitionBuffer {
             self.bytes.drain(..std::mem::take(&mut self.front));
         }
 
+        // A header may name the format or the Protobuf message that the converter has to read.
         let is_kept = |name: &[u8]| {
             keeps_headers
+                || convert.is_some()
                 || [Part::Key, Part::Value]
                     .iter()
                     .any(|part| name == part.header().as_bytes())
