@@ -141,7 +141,7 @@ impl<'a> Envelope<'a> {
     }
 
     /// Appends what follows the frame to `out` as JSON. A message that the user has chosen
-    /// overrides the one that the frame names.
+    /// overrides an index, which may refer to another file, but not a name that this file has.
     pub(super) fn decode(
         self,
         reader: &Reader,
@@ -155,21 +155,28 @@ impl<'a> Envelope<'a> {
         }
 
         let messages = &reader.messages;
+        let chosen: Option<&[i32]> = has_chosen_message.then_some(&[][..]);
         let path = match self.kind {
             Kind::SingleObject => return Err(invalid_record("the record is Avro, not Protobuf")),
-            Kind::Glue { .. } => messages
-                .at_sorted_index(decode_length_delimiter(&mut data).map_err(invalid_record)?),
-            Kind::Apicurio => match (split_message_name(data), self.name_in_header) {
-                (Some((name, fields)), _) => {
-                    data = fields;
-                    messages.with_simple_name(name)
+            Kind::Glue { .. } => {
+                let index = decode_length_delimiter(&mut data).map_err(invalid_record)?;
+                chosen.map_or_else(|| messages.at_sorted_index(index), Ok)?
+            }
+            Kind::Apicurio => {
+                let mut name = self.name_in_header;
+                if let Some((in_bytes, fields)) = split_message_name(data) {
+                    (name, data) = (Some(in_bytes), fields);
                 }
-                (None, Some(name)) => messages.with_simple_name(name),
-                (None, None) => messages.implied(),
-            },
-        };
 
-        let path = if has_chosen_message { &[][..] } else { path? };
+                match name {
+                    Some(name) => messages
+                        .with_simple_name(name)
+                        .or_else(|error| chosen.ok_or(error))?,
+                    None if has_chosen_message => &[][..],
+                    None => messages.implied()?,
+                }
+            }
+        };
         reader.read(None, path, data, out)
     }
 

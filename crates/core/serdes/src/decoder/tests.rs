@@ -314,6 +314,26 @@ fn the_records_of_glue_and_apicurio_have_the_data_that_was_written() {
 }
 
 #[test]
+fn a_chosen_message_yields_to_a_name_that_the_file_has() {
+    let file = schema("proto message A { int32 a = 1; } message B { int32 b = 1; }");
+    let options = CodecOptions {
+        message: Some("B".to_owned()),
+        ..CodecOptions::default()
+    };
+    let decoder = Decoder::local(&*file, Part::Value, options).unwrap();
+
+    assert_eq!(
+        decode_to_string(&decoder, b"\x03\x0a\x01A\x08\x05"),
+        r#"{"a":5}"#
+    );
+    assert_eq!(
+        decode_to_string(&decoder, b"\x03\x0a\x01C\x08\x05"),
+        r#"{"b":5}"#
+    );
+    assert_eq!(decode_to_string(&decoder, b"\x08\x05"), r#"{"b":5}"#);
+}
+
+#[test]
 fn a_leftover_header_of_apicurio_yields_to_confluents_frame() {
     let decoder = local_decoder("proto message A { int32 a = 1; } message B { int32 b = 1; }");
     let headers = [RecordHeader {
