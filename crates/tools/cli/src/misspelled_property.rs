@@ -48,6 +48,11 @@ pub(crate) fn check(name: &str) -> Result<(), Usage> {
 /// Returns whether two names differ only in case and separators, or in typos within their words.
 /// Another word, as in `aws.client.id` or `fetch.wait.max.ms`, makes another property.
 fn is_near_miss(typed: &str, known: &str) -> bool {
+    // Any resemblance counts for this one, since other security typos at least fail the login.
+    if known == "security.protocol" && closest(typed, [known]).is_some() {
+        return true;
+    }
+
     let typed = typed.to_lowercase().replace(['_', '-'], ".");
     if typed.replace('.', "") == known.replace('.', "") {
         return true;
@@ -77,6 +82,7 @@ mod tests {
     fn a_near_miss_is_an_error_with_the_right_name() {
         for (typed, right) in [
             ("securty.protocol", "security.protocol"),
+            ("secure.protocol", "security.protocol"),
             ("SECURITY_PROTOCOL", "security.protocol"),
             ("secuirty.protocl", "security.protocol"),
             ("ack", "acks"),
