@@ -446,12 +446,12 @@ async fn own_commands_require_a_unit_and_explain_removed_flags() {
     for (line, message) in [
         (
             "produce t --timeout 30",
-            "--timeout needs a unit, such as 30s",
+            "--timeout needs a unit; write 30ms",
         ),
         ("consume t --timeout=30", "--timeout needs a unit"),
         ("topics --timeout 30", "--timeout needs a unit"),
         ("lag --timeout 30", "--timeout needs a unit"),
-        ("lag -w 0.5", "--watch needs a unit, such as 0.5s"),
+        ("lag -w 0.5", "--watch needs a unit"),
         ("health --timeout 30", "--timeout needs a unit"),
         ("cluster drain --timeout 30", "--timeout needs a unit"),
         ("sql --query-timeout 30", "--query-timeout needs a unit"),

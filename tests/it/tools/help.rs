@@ -139,6 +139,9 @@ async fn a_subcommand_has_only_its_own_flags() {
         );
     }
 
+    let register = run_ok(call("ottla schemas register --help")).await;
+    assert!(!register.contains("verdict"), "{register}");
+
     let snapshot = described("ottla help connect snapshot --output json").await;
     assert_eq!(snapshot["operands"][1]["name"], "TABLE");
     assert_eq!(snapshot["operands"][1]["repeatable"], true);

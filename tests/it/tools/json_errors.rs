@@ -69,6 +69,14 @@ async fn common_failures_have_their_own_codes() {
         ("kafka-topics|--describe|--topic|none", NO_TOPIC),
         ("ottla groups describe|none", NO_GROUP),
         ("ottla lag|none", NO_GROUP),
+        ("ottla consume|-g|none|--peek", NO_GROUP),
+        ("ottla consume|t|-p|9", NO_TOPIC),
+        ("ottla consume|t|-fn1|-kx|--timeout|1s", "TOO_FEW_RECORDS"),
+        ("ottla topics|--profile|none", "RESOURCE_NOT_FOUND"),
+        (
+            "ottla topics|--command-config|none",
+            "INVALID_CLIENT_CONFIG",
+        ),
         ("ottla topics create|t", "TOPIC_ALREADY_EXISTS"),
         ("ottla topics create|t|u", "TOPIC_ALREADY_EXISTS"),
         ("ottla topics delete|--include|t.*", "CONFIRMATION_REQUIRED"),
@@ -132,8 +140,14 @@ async fn the_object_follows_a_partial_result_and_is_never_imported() {
     );
     assert_eq!(run_ok(call_at(&broker, "ottla consume|t")).await, "a\n");
 
+    // A reader of text would take the object for a value.
+    let text = call_at(&broker, "ottla consume|none|--format|%s");
+    let mut text = text.variable("KAFKA_OUTPUT", "json");
+    assert!(documents(&mut text).await.is_empty());
+
     // This report has the error of each partition.
-    let line = "kafka-delete-records|--topic|t|--before-offset|99|--yes|-o|json";
+    run_ok(call_at(&broker, "ottla consume|t|-g|g")).await;
+    let line = "ottla groups delete-offsets|g|-t|t|-t|none|--yes|-o|json";
     let printed = documents(&mut call_at(&broker, line)).await;
-    assert_eq!(printed.len(), 1, "{printed:?}");
+    assert!(printed.len() == 1 && printed[0].is_array(), "{printed:?}");
 }

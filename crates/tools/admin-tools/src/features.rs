@@ -111,7 +111,11 @@ fn command() -> Command {
              Examples:\n  \
              kafka-features --bootstrap-server localhost:9092 describe\n  \
              kafka-features --bootstrap-server localhost:9092 upgrade --release-version 4.3 \
-             --dry-run",
+             --dry-run\n  \
+             kafka-features -b localhost:9092 downgrade --feature share.version=0 --dry-run\n  \
+             kafka-features -b localhost:9092 disable --feature share.version --dry-run\n  \
+             kafka-features version-mapping --release-version 4.3\n  \
+             kafka-features feature-dependencies --feature group.version=1",
         );
 
     COMMANDS.add_to(args::with_general_args(command))

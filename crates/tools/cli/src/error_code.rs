@@ -4,13 +4,13 @@
 //! Invariant: a code follows from an error's type, or from the exception class that a [`Failure`]
 //! carries. It never depends on the wording of a message.
 
-use ottla_client_core::ClientError;
 use ottla_client_core::conn::RequestError;
 use ottla_client_core::consumer::ConsumerError;
+use ottla_client_core::{ClientError, ConfigError};
 use ottla_serdes_core::SerdesError;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use crate::connect_error::CONFIG_EXCEPTION;
+use crate::connect_error::{CONFIG_EXCEPTION, ConnectError};
 use crate::exit::{Failure, Usage};
 use crate::java_exception::{self, CAUSED_BY};
 
@@ -47,6 +47,10 @@ pub const AUTHORIZATION_FAILED: OwnCode = OwnCode {
     name: "AUTHORIZATION_FAILED",
     class: "org.apache.kafka.common.errors.AuthorizationException",
 };
+pub const TOO_FEW_RECORDS: OwnCode = OwnCode {
+    name: "TOO_FEW_RECORDS",
+    class: "java.util.concurrent.TimeoutException",
+};
 const INVALID_CLIENT_CONFIG: OwnCode = OwnCode {
     name: "INVALID_CLIENT_CONFIG",
     class: CONFIG_EXCEPTION,
@@ -56,11 +60,12 @@ const SUBJECT_NOT_FOUND: OwnCode = OwnCode {
     class: "SubjectNotFoundException",
 };
 
-const OWN_CODES: [OwnCode; 6] = [
+const OWN_CODES: [OwnCode; 7] = [
     CONNECTION_FAILED,
     TLS_HANDSHAKE_FAILED,
     AUTHENTICATION_FAILED,
     AUTHORIZATION_FAILED,
+    TOO_FEW_RECORDS,
     INVALID_CLIENT_CONFIG,
     SUBJECT_NOT_FOUND,
 ];
@@ -89,9 +94,15 @@ fn of_cause(cause: &(dyn std::error::Error + 'static)) -> Option<&'static str> {
     if let Some(ConsumerError::Client(error)) = cause.downcast_ref() {
         return of_client_error(error);
     }
+    match cause.downcast_ref::<ConnectError>() {
+        Some(ConnectError::Config(error)) => return Some(of_config_error(error)),
+        Some(_) => return Some(INVALID_CLIENT_CONFIG.name),
+        None => {}
+    }
 
     (cause.downcast_ref::<ErrorCode>().map(|code| code.name()))
         .or_else(|| of_client_error(cause.downcast_ref()?))
+        .or_else(|| cause.downcast_ref().map(of_config_error))
         .or_else(|| of_registry_error(cause.downcast_ref()?))
 }
 
@@ -105,10 +116,19 @@ fn of_client_error(error: &ClientError) -> Option<&'static str> {
             Some(CONNECTION_FAILED.name)
         }
         ClientError::Request(RequestError::Guarded { .. }) => Some(REFUSED_BY_PROFILE),
+        ClientError::Config(error) => Some(of_config_error(error)),
         ClientError::TimedOut {
             last: Some(last), ..
         } => of_client_error(last),
         _ => error.code().map(ErrorCode::name),
+    }
+}
+
+/// A profile refuses a producer or a group's member already when that client is configured.
+fn of_config_error(error: &ConfigError) -> &'static str {
+    match error.key() {
+        "profile" => REFUSED_BY_PROFILE,
+        _ => INVALID_CLIENT_CONFIG.name,
     }
 }
 

@@ -47,7 +47,7 @@ pub(crate) struct JsonError {
     error: Option<Value>,
     /// Some commands explain their exit code only with a warning.
     last_warning: Option<String>,
-    is_in_output: bool,
+    is_omitted: bool,
 }
 
 impl JsonError {
@@ -64,16 +64,20 @@ impl JsonError {
         self.error = None;
     }
 
+    pub(crate) fn omit(&mut self) {
+        self.is_omitted = true;
+    }
+
     /// Returns the text to print for a result. An empty list after an error becomes that error,
     /// because every item has failed.
     pub(crate) fn review(&mut self, document: Vec<u8>) -> Vec<u8> {
         if let Some(error) = self.error.take_if(|_| document == b"[]") {
-            self.is_in_output = true;
+            self.is_omitted = true;
             return error.to_string().into_bytes();
         }
 
         let item_errors = [r#""error":""#, r#""error": ""#];
-        self.is_in_output = item_errors
+        self.is_omitted = item_errors
             .iter()
             .any(|field| memmem::find(&document, field.as_bytes()).is_some());
         document
@@ -88,7 +92,7 @@ impl JsonError {
         });
 
         let error = self.error.take().or(unexplained);
-        if let Some(error) = error.filter(|_| !self.is_in_output) {
+        if let Some(error) = error.filter(|_| !self.is_omitted) {
             let line_end = if matches!(last_byte, 0 | b'\n') {
                 ""
             } else {

@@ -722,8 +722,18 @@ impl Session {
 
     /// Records an error for `--output json` that the command prints in a layout of its own.
     pub fn record_error(&mut self, code: &str, message: &str) {
-        let message = self.without_secrets(escape::line(message).into_owned());
-        self.json_error.record(code, &message);
+        let message = self.without_secrets(message.replace('\n', " "));
+        self.json_error.record(code, &escape::line(&message));
+    }
+
+    /// Records that the command fails because it needs `--yes`.
+    pub fn record_missing_consent(&self) {
+        self.consent.set_missing();
+    }
+
+    /// Leaves out the error object, because another flag has made the output text.
+    pub fn omit_json_error(&mut self) {
+        self.json_error.omit();
     }
 
     fn error_code(&self, error: &anyhow::Error) -> &'static str {

@@ -168,7 +168,10 @@ fn command() -> Command {
         "Examples:\n  kafka-transactions --bootstrap-server localhost:9092 \
          list\n  kafka-transactions --bootstrap-server localhost:9092 find-hanging --topic \
          orders\n  kafka-transactions --bootstrap-server localhost:9092 abort --topic orders \
-         --partition 0 --start-offset 42",
+         --partition 0 --start-offset 42\n  \
+         kafka-transactions -b localhost:9092 describe --transactional-id billing\n  \
+         kafka-transactions -b localhost:9092 describe-producers --topic orders --partition 0\n  \
+         kafka-transactions -b localhost:9092 force-terminate --transactional-id billing",
     );
 
     let command = args::with_general_args(command).mut_arg("version", |version| version.alias("v"));

@@ -73,7 +73,7 @@ pub(super) fn read(
         "0" => "0s".to_owned(),
         _ if is_number => {
             return Err(Usage(format!(
-                "--{flag} needs a unit, such as {value}s; the units are ms, s, m, h and d"
+                "--{flag} needs a unit; write {value}ms for milliseconds, or {value}s for seconds"
             )));
         }
         _ => value,

@@ -82,9 +82,13 @@ fn flag(arg: &Arg) -> Value {
         .get_num_args()
         .is_some_and(|range| range.min_values() == 0);
 
+    // The parser reads `-o` before a format in every command.
+    let is_output = arg.get_long() == Some("output");
+    let letter = arg.get_short().or(is_output.then_some('o'));
+
     json!({
         "name": arg.get_long().map(|long| format!("--{long}")),
-        "short": arg.get_short().map(|letter| format!("-{letter}")),
+        "short": letter.map(|letter| format!("-{letter}")),
         "value": takes_value.then(|| value_name(arg)),
         "valueIsOptional": takes_value && is_value_optional,
         "choices": choices(arg),

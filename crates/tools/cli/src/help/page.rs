@@ -144,8 +144,10 @@ impl Page {
     pub(super) fn of_subcommand(parent: &Command, program: &str, name: &str) -> Page {
         let mut page = Page::new(parent, program);
 
+        // A sentence that is about a subcommand names it among its first words.
         let mentions = |text: &str| {
-            let mut words = text.split([' ', '\n']);
+            let sentences = text.split(". ");
+            let mut words = sentences.flat_map(|sentence| sentence.split_whitespace().take(4));
             words.any(|word| word.trim_matches([',', '.', ':', '\'']) == name)
         };
         page.description.retain(|paragraph| mentions(paragraph));

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use ottla_sys::dirs;
 use ottla_wire::common::{suggest, text};
+use ottla_wire::protocol::error_code::ErrorCode;
 use serde::{Deserialize, Serialize};
 
 use crate::client_properties::read_properties;
@@ -116,7 +117,8 @@ impl Profiles {
 
     pub fn get(&self, name: &str) -> Result<&Entry, Failure> {
         self.profiles.get(name).ok_or_else(|| {
-            let failure = Failure::new(format!("there is no profile '{name}'"));
+            let failure = Failure::new(format!("there is no profile '{name}'"))
+                .with_code(ErrorCode::ResourceNotFound);
             match suggest::closest(name, self.profiles.keys().map(String::as_str)) {
                 Some(near) => failure.advise(format!("did you mean '{near}'?")),
                 None => failure.advise("create it with 'ottla profile create'"),

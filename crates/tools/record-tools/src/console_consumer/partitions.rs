@@ -370,7 +370,8 @@ pub(super) async fn topics_of_group(
         .collect::<BTreeSet<_>>();
 
     if topics.is_empty() {
-        let failure = Failure::new(format!("group '{group}' has no offsets and no members"));
+        let failure = Failure::new(format!("group '{group}' has no offsets and no members"))
+            .with_code(ErrorCode::GroupIdNotFound);
         return Err(failure.advise("check its name, or name a topic").into());
     }
     Ok(topics.into_iter().collect())

@@ -63,6 +63,10 @@ pub(crate) fn parse_output_options(
     let mut searched = [false; 2];
     let is_json = session.format() == Format::Json && class.is_none() && !options.has("format");
     search.is_exported = is_json;
+    if !is_json {
+        session.omit_json_error();
+    }
+
     if search.flag().is_some() {
         // The formatter prints the warnings about the deserializers.
         let deserializers = formatter::named_deserializers(&properties, kafka_quirks, &mut |_| {})?;

@@ -18,11 +18,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::Duration;
 
+use ottla_cli::error_code::TOO_FEW_RECORDS;
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_client_core::consumer::Consumer;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::time::Instant;
 
 use super::assignment::AssignmentWatcher;
@@ -168,13 +170,17 @@ impl<'a> ReadLoop<'a> {
         } else {
             "--timeout-ms"
         };
-        Failure::new(problem).advise(format!("raise {flag}"))
+        Failure::new(problem)
+            .with_code(ErrorCode::RequestTimedOut)
+            .advise(format!("raise {flag}"))
     }
 
     fn too_few_error(&self) -> Failure {
         let wanted = record_count(self.request.max_messages.unwrap_or_default());
         let found = self.printer.count;
-        Failure::new(format!("timed out after finding {found} of {wanted}"))
+        TOO_FEW_RECORDS.attach(Failure::new(format!(
+            "timed out after finding {found} of {wanted}"
+        )))
     }
 
     /// Polls and prints until reading ends. Even a normal end is returned as an `EndReason`.

@@ -144,7 +144,8 @@ impl<'a> Presentation<'a> {
 
         // Offsets or records replace the counts, so that all lines have the same fields.
         let prints_records = self.request.prints_offsets || self.request.is_dry_run;
-        if session.format() == Format::Json && !prints_records {
+        let has_failed_at_once = ending.is_err() && deliveries.accepted == 0;
+        if session.format() == Format::Json && !prints_records && !has_failed_at_once {
             let counts = serde_json::json!({
                 "records": deliveries.accepted,
                 "failed": deliveries.failures.count(),

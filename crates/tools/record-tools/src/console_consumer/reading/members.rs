@@ -57,6 +57,7 @@ impl ReadLoop<'_> {
                 "group '{name}' is in use by client '{}', whose records this command would take",
                 member.client_id
             );
+            session.record_missing_consent();
             return Err(Failure::new(problem).advise(ADVICE).into());
         }
 

@@ -8,6 +8,7 @@ use ottla_client_core::admin::OffsetSpec;
 use ottla_client_core::cluster::CoordinatorKind;
 use ottla_client_core::pool::Use;
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::time::Instant;
 
 use super::{EndReason, ReadLoop, leaderless_error};
@@ -214,7 +215,8 @@ impl ReadLoop<'_> {
     ) -> Result<(), EndReason> {
         let absent = found.and_then(|found| found.absent.as_ref());
         if let Some(TopicPartition { topic, partition }) = absent {
-            let failure = Failure::new(format!("topic '{topic}' has no partition {partition}"));
+            let failure = Failure::new(format!("topic '{topic}' has no partition {partition}"))
+                .with_code(ErrorCode::UnknownTopicOrPartition);
             return Err(failure.advise("partitions are numbered from 0").into());
         }
 
