@@ -258,6 +258,14 @@ async fn numbers_and_bytes_can_be_typed_searched_and_deleted() {
     let search = "t --key-deserializer long --value-deserializer hex --format %p,%K,%s -k 17";
     assert_eq!(consume(&broker, search).await, "5,8,00ff");
 
+    // An import reverses the deserializers of an export.
+    let export = "t --key-deserializer long --value-deserializer base64 --output json";
+    let decoded = consume(&broker, export).await;
+    let import = format!("copy --create --input json {serializers}");
+    run_ok(produce(&broker, &import, &decoded)).await;
+    let found = consume(&broker, &search.replacen('t', "copy", 1)).await;
+    assert_eq!(found, "5,8,00ff");
+
     run_ok(produce(
         &broker,
         "t --tombstone --key-serializer long -k 17",

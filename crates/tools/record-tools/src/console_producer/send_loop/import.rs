@@ -61,7 +61,8 @@ impl SendLoop<'_> {
     }
 
     /// Parses a JSON record, and tells the encoder which of its parts are stored bytes. A part that
-    /// is marked as decoded gets the topic's subject. The inner error means invalid input.
+    /// is marked as decoded gets its serializer or the topic's subject. The inner error means
+    /// invalid input.
     async fn read_json(
         &mut self,
         session: &mut Session,
@@ -71,7 +72,7 @@ impl SendLoop<'_> {
         let request = self.request;
         let mut by_schema = self.has_schema;
 
-        let parsed = loop {
+        let mut parsed = loop {
             let parsed = record_json::read(text, line, by_schema);
             let Err(RecordJsonError::Invalid { field, reason, .. }) = &parsed else {
                 break parsed;
@@ -86,7 +87,11 @@ impl SendLoop<'_> {
 
             let has_other_form = if by_schema[index] {
                 schemas.accepts_bytes[index]
-            } else if reason.starts_with(WAS_DECODED) && request.topic.is_some() {
+            } else if !reason.starts_with(WAS_DECODED) {
+                false
+            } else if schemas.serializers[index].is_some() {
+                true
+            } else if request.topic.is_some() {
                 let encoder = self
                     .encoder
                     .get_or_insert_with(|| RecordEncoder::new(schemas));
@@ -103,6 +108,19 @@ impl SendLoop<'_> {
             }
             by_schema[index] = !by_schema[index];
         };
+
+        // A serializer reads the text that a deserializer has printed, without the quotes of JSON.
+        if let (Ok(record), Some(schemas)) = (&mut parsed, &request.schemas) {
+            for (index, part) in [&mut record.key, &mut record.value].into_iter().enumerate() {
+                if by_schema[index]
+                    && schemas.serializers[index].is_some()
+                    && let Some(json) = part.as_deref()
+                    && let Ok(text) = serde_json::from_slice::<String>(json)
+                {
+                    *part = Some(text.into());
+                }
+            }
+        }
 
         if let Some(encoder) = &mut self.encoder {
             encoder.is_current_raw = [!by_schema[0] && request.key.is_none(), !by_schema[1]];
