@@ -186,6 +186,35 @@ async fn no_old_value_survives_after_partitions_were_added() {
 }
 
 #[tokio::test]
+async fn a_large_topic_gets_one_tombstone_only_if_its_oldest_keys_fit() {
+    let broker = Broker::start();
+    export_of(&broker, "many", 3, "", &keyed_lines(0, 1000)).await;
+    export_of(&broker, "hot", 3, "", &"k0:v\n".repeat(1000)).await;
+
+    assert_eq!(partitions(&broker, "many --tombstone", "k0").await.len(), 1);
+    assert_eq!(partitions(&broker, "hot --tombstone", "k0").await, "012");
+
+    // The copies of a tombstone are no reason to refuse an import with the same partitions.
+    let export = consume(&broker, "hot --output json").await;
+    run_ok(produce(&broker, "many --input json", &export)).await;
+}
+
+#[tokio::test]
+async fn repartitioning_puts_no_record_after_a_newer_one_of_its_key() {
+    let broker = Broker::start();
+    broker.connect().create_topic("t", 3);
+    let value = r#"{"key":"k","partition":0,"timestamp":2,"value":"back"}"#;
+    let tombstone = r#"{"key":"k","partition":1,"timestamp":1,"value":null}"#;
+    let import = |lines: [&str; 2]| {
+        let flags = "t --input json --repartition --allow-cleanup";
+        produce(&broker, flags, &lines.join("\n"))
+    };
+
+    assert_fails(import([value, tombstone]), "(nothing was sent); sort").await;
+    run_ok(import([tombstone, value])).await;
+}
+
+#[tokio::test]
 async fn keys_need_no_permission_to_read() {
     let broker = Broker::with_properties(&[
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",

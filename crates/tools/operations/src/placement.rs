@@ -24,6 +24,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_PARTITIONS: usize = 32;
 /// How many offsets are sampled at each end of a partition.
 const OFFSETS_PER_END: i64 = 100;
+/// Adding partitions moves at least every other key, so this many do not all stay by chance.
+const MIN_OLDEST_KEYS: usize = 20;
 /// The fetch size per partition. A broker exceeds it to return at least one batch.
 const FETCH_BYTES: usize = 64 << 10;
 
@@ -91,6 +93,9 @@ pub struct KeySample {
     keys: BTreeMap<Vec<u8>, BTreeMap<i32, Newest>>,
     /// Whether no record of the topic was left out.
     is_complete: bool,
+    /// Whether it has all keys or many of the oldest from each sampled partition. If those fit a
+    /// partitioner, no key is left from a time with fewer partitions.
+    pub(crate) has_oldest_keys: bool,
 }
 
 impl KeySample {
@@ -145,7 +150,8 @@ impl KeySample {
         let (starts, ends) = tokio::join!(list(OffsetSpec::Earliest), list(OffsetSpec::Latest));
 
         let mut unread = BTreeMap::new();
-        let mut is_each_partition_read = starts.len() == self.partition_count;
+        let has_all_leaders = starts.len() == self.partition_count;
+        let mut is_each_partition_read = has_all_leaders;
         for ((partition, start), end) in starts.into_iter().zip(ends.into_values()) {
             let offsets = start?.offset..end?.offset;
             if offsets.is_empty() {
@@ -162,9 +168,15 @@ impl KeySample {
         let oldest = |offsets: &Range<i64>| offsets.start;
         let newest = |offsets: &Range<i64>| offsets.start.max(offsets.end - OFFSETS_PER_END);
         self.fetch(cluster, topic, &mut unread, oldest).await?;
-        self.fetch(cluster, topic, &mut unread, newest).await?;
+        let has_many_keys = |partition: &i32| {
+            let keys = self.places().filter(|(_, found)| found == partition);
+            keys.count() >= MIN_OLDEST_KEYS
+        };
+        let has_oldest_keys = has_all_leaders && unread.keys().all(has_many_keys);
 
+        self.fetch(cluster, topic, &mut unread, newest).await?;
         self.is_complete = is_each_partition_read && unread.is_empty();
+        self.has_oldest_keys = has_oldest_keys || self.is_complete;
         Ok(())
     }
 
@@ -298,7 +310,7 @@ pub struct ImportCheck {
     sample: KeySample,
     fitting: Vec<Partitioner>,
     is_conclusive: bool,
-    has_smaller_source: bool,
+    pub has_smaller_source: bool,
 }
 
 impl ImportCheck {

@@ -3,7 +3,8 @@
 //! A record replaces or deletes its key only in its own partition. Which one that is depends on the
 //! client that wrote the key, and on how many partitions the topic had then.
 //!
-//! Invariant: a tombstone goes to a single partition only if the sample has the whole topic.
+//! Invariant: a tombstone goes to a single partition only if the sample rules out added partitions.
+//! Copies are the last resort: a consumer that merges partitions may read one after a newer value.
 
 use ottla_client_core::KeyHash;
 use ottla_client_core::admin::Admin;
@@ -40,7 +41,7 @@ pub struct KeyRouter {
     sample: KeySample,
     /// The hash for new keys, unless it is Java's.
     hash: Option<KeyHash>,
-    /// Whether the sample has the whole topic, and that hash has placed all of it.
+    /// Whether that hash has placed all sampled keys, and those include enough of the oldest.
     is_proven: bool,
     /// Whether a sampled key goes to the partitions that have it, whatever its hash.
     follows_keys: bool,
@@ -54,7 +55,7 @@ impl KeyRouter {
     pub async fn for_topic(cluster: &Cluster, topic: &str) -> KeyRouter {
         let (sample, error) = KeySample::take(cluster, topic).await;
 
-        let is_proven = sample.is_complete() && sample.partitioner().is_some();
+        let is_proven = sample.has_oldest_keys && sample.partitioner().is_some();
         let is_readable = sample.key_count() > 0 || error.is_some();
         let is_compacted = is_readable
             && !is_proven
@@ -78,7 +79,7 @@ impl KeyRouter {
 
         KeyRouter {
             hash: (partitioner != Partitioner::JAVA).then_some(partitioner.hash),
-            is_proven: fitting.is_some() && sample.is_complete(),
+            is_proven: fitting.is_some() && sample.has_oldest_keys,
             // After partitions were added, the other producers of an ordinary topic hash anew too.
             follows_keys: fitting.is_none() && (is_compacted || first_fitting.is_some()),
             is_compacted,
@@ -154,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partial_sample_places_values_but_no_tombstones() {
+    fn a_sample_without_the_oldest_keys_places_values_but_no_tombstones() {
         let by_crc32 = || Route::One(KeyHash::Crc32.partition(b"k", 12));
         let everywhere = Route::Each((0..12).collect());
 

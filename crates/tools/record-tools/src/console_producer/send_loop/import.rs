@@ -188,6 +188,10 @@ impl SendLoop<'_> {
         let record = with_overrides(request, imported);
 
         let exported_from = parsed.topic.as_deref().unwrap_or(topic);
+        self.check_key_order(&ProducerRecord {
+            topic: exported_from,
+            ..imported
+        })?;
         self.send_record(session, record, Some(exported_from))
             .await?;
         Ok(Ok(()))

@@ -327,6 +327,7 @@ impl SendLoop<'_> {
                     && self.json_splitter.is_empty()
                     && let Some(exported) = parser.parse(line, &mut headers)
                 {
+                    self.check_key_order(&exported)?;
                     headers.extend_from_slice(&request.headers);
                     let record = ProducerRecord {
                         headers: &headers,

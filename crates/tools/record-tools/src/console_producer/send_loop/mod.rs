@@ -5,6 +5,7 @@
 
 mod dry_run;
 mod import;
+mod key_order;
 mod lines;
 mod placement;
 mod validation;
@@ -37,6 +38,7 @@ use super::request::{Input, MissingTopic, Request};
 use super::split::{InputSplitter, Item};
 use crate::console_consumer::progress::Progress;
 use crate::record_json::exported;
+use key_order::NewestRecords;
 use validation::TopicUse;
 
 /// How many lines read together may share a timestamp. Clock reads dominate the per-line cost.
@@ -56,6 +58,7 @@ pub(super) struct SendLoop<'a> {
     routers: BTreeMap<String, KeyRouter>,
     /// Where the keys are in the topics of an import.
     import_checks: BTreeMap<String, ImportCheck>,
+    newest_records: NewestRecords,
     /// `max.request.size`, which no record can exceed.
     max_request_size: usize,
     destination: Destination<'a>,
@@ -109,6 +112,7 @@ impl<'a> SendLoop<'a> {
                 .then(|| KeyPartitioner::of(config)),
             routers: BTreeMap::new(),
             import_checks: BTreeMap::new(),
+            newest_records: NewestRecords::new(),
             max_request_size: config.size("max.request.size"),
             destination: Destination::new(producer, request, presentation.is_watched),
             has_schema: encoder

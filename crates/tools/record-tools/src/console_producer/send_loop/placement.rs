@@ -123,7 +123,10 @@ impl SendLoop<'_> {
             self.import_checks.insert(topic.to_owned(), check);
         }
 
+        // A tombstone may be a copy that was sent to every partition, so only a source with fewer
+        // partitions shows that it would miss.
         let check = self.import_checks.get(topic);
+        let check = check.filter(|check| record.value.is_some() || check.has_smaller_source);
         let Some(expected) = check.and_then(|check| check.better_partition(key, chosen)) else {
             return Ok(());
         };
