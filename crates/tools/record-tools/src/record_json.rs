@@ -64,10 +64,6 @@ pub(crate) enum RecordJsonError {
          {{\"key\":\"k\",\"value\":\"v\"}}"
     )]
     Syntax { line: u64, reason: String },
-    #[error(
-        "line {line} is not UTF-8; save the file as UTF-8, or name its encoding with --encoding"
-    )]
-    NotUtf8 { line: u64 },
     #[error("line {line}: {}expected {expected}, found {found}", field_prefix(.field))]
     Shape {
         line: u64,
@@ -299,12 +295,9 @@ pub(crate) fn read(
     by_schema: [bool; 2],
 ) -> Result<ParsedRecord, RecordJsonError> {
     let at = LineContext { line };
-    let syntax = |error: serde_json::Error| match str::from_utf8(text) {
-        Err(_) if !kcat::is_export(text) => RecordJsonError::NotUtf8 { line },
-        _ => RecordJsonError::Syntax {
-            line,
-            reason: parse_error_message(&error),
-        },
+    let syntax = |error: serde_json::Error| RecordJsonError::Syntax {
+        line,
+        reason: parse_error_message(&error),
     };
 
     if !text.trim_ascii_start().starts_with(b"{") {
@@ -381,7 +374,7 @@ pub(crate) fn read(
             "keySchemaId" | "valueSchemaId" => {
                 let part = name.trim_end_matches("SchemaId");
                 let reason = format!(
-                    "{WAS_DECODED}; name its schema, as with --{part}-schema-id, or export it \
+                    "{WAS_DECODED}; add --{part}-schema or --{part}-serializer, or export it \
                      with --decode never"
                 );
                 return Err(RecordJsonError::Invalid {
@@ -834,10 +827,7 @@ mod tests {
         assert_eq!(record.value.as_deref(), Some(&b"\0\xf4\x03\"\x80"[..]));
         assert_eq!(record.headers[0].value.as_deref(), Some(&b"\xff"[..]));
 
-        assert_eq!(
-            read(b"{\"value\":\"M\xfcller\"}", 1),
-            Err(RecordJsonError::NotUtf8 { line: 1 })
-        );
+        assert!(read(b"{\"value\":\"M\xfcller\"}", 1).is_err());
     }
 
     #[test]

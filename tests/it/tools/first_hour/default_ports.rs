@@ -160,6 +160,14 @@ async fn bytes_that_only_look_like_a_schema_id_are_not_decoded() {
             .contains(r"\u0001\u0004Ad")
     );
 
+    let script = "echo 20000000 | ottla produce numbers --create --value-serializer long
+        ottla consume numbers 2>&1";
+    let shown = user.types(script).await;
+    assert!(
+        shown.contains("as long: 20000000") && !shown.contains("schema"),
+        "{shown}"
+    );
+
     // The same bytes are decoded in a topic that has a subject.
     user.types(
         r#"echo '{"value": {"base64": "AAAAAAEEQWQ="}}' | ottla produce users --input json"#,

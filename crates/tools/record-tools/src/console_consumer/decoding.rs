@@ -380,9 +380,11 @@ impl RecordDecoder {
         self.unknown_fields
     }
 
-    /// Returns whether a record has been reported as undecodable.
-    pub(super) fn has_failed(&self) -> bool {
-        self.failures > 0
+    /// Returns whether an undecoded value needs no hint, because a failure has been reported, or
+    /// because it has the size of a long and its topic has no subject.
+    pub(super) fn explains(&self, topic: &str, value: &[u8]) -> bool {
+        let lacks_subject = self.has_subject[1].get(topic) == Some(&false);
+        self.failures > 0 || (value.len() == size_of::<i64>() && lacks_subject)
     }
 
     /// Returns why the current record is shown as bytes, if that is worth reporting.
@@ -418,7 +420,7 @@ impl RecordDecoder {
     pub(crate) fn shortfall(&self) -> Option<String> {
         if !self.fails {
             None
-        } else if self.has_failed() {
+        } else if self.failures > 0 {
             Some(self.failure_count())
         } else {
             // Confluent's formatters omit such fields too.

@@ -229,11 +229,10 @@ impl<'a> Printer<'a> {
             return schemaless::decoding_hint(value);
         }
 
+        let is_explained = decoding.is_some_and(|decoding| decoding.explains(record.topic, value));
         let hint = match &self.request.formatter {
+            _ if is_explained => return None,
             Formatter::Json(_) => "--decode always prints it as JSON",
-            _ if decoding.is_some_and(|decoding| decoding.has_failed()) => {
-                return None;
-            }
             _ => "--schema-registry URL prints it as JSON",
         };
         Some(format!("a value seems to have a schema; {hint}"))
