@@ -123,6 +123,13 @@ async fn peeking_defaults_to_the_topics_of_the_group() {
     let peek = |group: &str| call_at(&broker, &format!("ottla consume -g {group} --peek"));
     assert_eq!(run_ok(peek("g")).await, "0000001\n");
     assert_fails(peek("h"), "group 'h' has no offsets").await;
+
+    // The group would read an added partition from its beginning.
+    run_ok(call_at(&broker, "ottla topics alter t -p 2 --yes")).await;
+    run_ok(call_at(&broker, "ottla produce t -p 1").input(b"added\n")).await;
+    let kafkas = "kafka-console-consumer --group g --peek --exit-at-end --partition 0,1";
+    let printed = run_ok(call_at(&broker, kafkas)).await;
+    assert!(printed.contains("added"), "{printed}");
 }
 
 #[tokio::test]

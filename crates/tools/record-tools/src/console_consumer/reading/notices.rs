@@ -264,9 +264,6 @@ impl ReadLoop<'_> {
             }
         }
 
-        let config = &self.request.config;
-        let policy = config.string("auto.offset.reset").unwrap_or_default();
-        let by_policy = format!("continuing according to auto.offset.reset={policy}");
         self.printer.progress.hide();
 
         if lost > 0 {
@@ -282,10 +279,12 @@ impl ReadLoop<'_> {
             };
             let count = record_count(lost);
             let names = partitions::format_partitions(&truncated);
-            let next = if policy == "earliest" || !config.is_set("auto.offset.reset") {
-                "continuing from the oldest remaining record"
-            } else {
-                &by_policy
+            let config = &self.request.config;
+            let next = match config.string("auto.offset.reset") {
+                Some(policy) if policy != "earliest" && config.is_set("auto.offset.reset") => {
+                    format!("continuing according to auto.offset.reset={policy}")
+                }
+                _ => "continuing from the oldest remaining record".to_owned(),
             };
             // A deleted offset may have been a transaction marker, or a gap left by compaction.
             session.warn(format_args!(
@@ -295,7 +294,7 @@ impl ReadLoop<'_> {
 
         if !others.is_empty() {
             session.warn(format_args!(
-                "the offset to read is out of range in {}; {by_policy}",
+                "the offset to read is out of range in {}, so it is reset",
                 partitions::format_partitions(&others)
             ));
         }

@@ -38,9 +38,6 @@ impl ReadLoop<'_> {
         }
         self.init_notices(&found.all).await;
 
-        if self.request.group == GroupRole::Observer {
-            self.check_peeked_group(session, &found.all).await?;
-        }
         if by_group {
             if has_fixed_end {
                 // This only caches the coordinator. The join reports any error.
@@ -68,6 +65,9 @@ impl ReadLoop<'_> {
         // Assign first, so that the consumer looks up its positions during the lookup of the ends.
         self.assign(session, found.all.iter().cloned().collect())
             .await?;
+        if self.request.group == GroupRole::Observer {
+            self.start_as_group_would(session, &found.all).await?;
+        }
 
         if has_fixed_end {
             self.resolve_end_offsets(&found.all).await?;
@@ -79,14 +79,26 @@ impl ReadLoop<'_> {
         Ok(())
     }
 
-    /// Warns if the group of `--peek` has no offsets to read from, as when its name is misspelt.
-    async fn check_peeked_group(
+    /// Starts `--peek` where a member would in the partitions without an offset. Warns if the group
+    /// has no offsets at all, as when its name is misspelt.
+    async fn start_as_group_would(
         &mut self,
         session: &mut Session,
         partitions: &BTreeSet<TopicPartition>,
     ) -> Result<(), EndReason> {
         let asked = Vec::from_iter(partitions.iter().cloned());
-        if !self.consumer.committed(&asked).await?.is_empty() {
+        let committed = self.consumer.committed(&asked).await?;
+        if !self.request.config.is_set("auto.offset.reset") {
+            let topics = BTreeSet::from_iter(committed.keys().map(|partition| &partition.topic));
+            for partition in partitions {
+                if topics.contains(&partition.topic) && !committed.contains_key(partition) {
+                    self.consumer
+                        .seek_to_beginning(std::slice::from_ref(partition))?;
+                }
+            }
+        }
+
+        if !committed.is_empty() {
             self.notices.had_offsets = Some(true);
         } else if !asked.is_empty() && !session.quiet() {
             session.warn(format_args!(
