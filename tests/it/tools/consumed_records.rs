@@ -50,6 +50,7 @@ async fn a_group_commits_only_what_the_reader_of_its_pipe_has_taken() {
         ("partly", "ottla consume t -g", 23, 498),
         ("kafkas", kafkas, 24, 497),
         ("block", "ottla consume t -g", 1024, 500),
+        ("no-lines", "ottla consume t --format %s, -g", 3992, 500),
         ("all", "ottla consume t -n 3 -g", 24, 497),
     ] {
         let (mut child, mut pipe) = start(&broker, &format!("{command} {group}"));

@@ -2,14 +2,13 @@
 //!
 //! Bytes that have left the pipe may still be unprocessed, because most programs read in blocks, as
 //! `head` does. So a block counts as taken only when the reader comes back for more. To make it
-//! come back at the end of the output too, the last line is written once the pipe is empty.
+//! come back at the end of the output too, the last record is written once the pipe is empty.
 //!
 //! Invariant: the published count never includes a byte that is still in the pipe.
 
 use std::io::{self, Write};
 use std::time::Duration;
 
-use memchr::{memchr, memrchr};
 use ottla_sys::streams::OutputPipe;
 use tokio::sync::{mpsc, watch};
 
@@ -24,13 +23,20 @@ const MIN_BLOCK_BYTES: u64 = 512;
 const MIN_MEASURE_INTERVAL: Duration = Duration::from_micros(100);
 const MAX_MEASURE_INTERVAL: Duration = Duration::from_millis(20);
 
+/// Formatted records.
+pub(super) struct Output {
+    pub(super) bytes: Vec<u8>,
+    /// The ascending positions in `bytes` at which records begin. Only a pipe needs them.
+    pub(super) record_starts: Vec<usize>,
+}
+
 /// The reader's progress. All fields count bytes from the start of the output.
 #[derive(Default)]
 struct ReaderPosition {
     written: u64,
     last_write_start: u64,
-    /// Whether the last write is known to be a single line.
-    wrote_one_line: bool,
+    /// Whether the last write is known to be a single record.
+    wrote_one_record: bool,
     /// What had left the pipe at the last measurement.
     read: u64,
     /// The part of `read` that is not in the reader's buffer.
@@ -38,9 +44,9 @@ struct ReaderPosition {
 }
 
 impl ReaderPosition {
-    fn add_write(&mut self, bytes: usize, is_one_line: bool) {
+    fn add_write(&mut self, bytes: usize, is_one_record: bool) {
         self.last_write_start = self.written;
-        self.wrote_one_line = is_one_line;
+        self.wrote_one_record = is_one_record;
         self.written += bytes as u64;
     }
 
@@ -54,10 +60,10 @@ impl ReaderPosition {
         let is_unbuffered = read - self.read < MIN_BLOCK_BYTES
             && read != self.written
             && read != self.last_write_start;
-        let is_last_line =
-            self.wrote_one_line && self.read >= self.last_write_start && read == self.written;
+        let is_last_record =
+            self.wrote_one_record && self.read >= self.last_write_start && read == self.written;
 
-        self.taken = if is_unbuffered || is_last_line {
+        self.taken = if is_unbuffered || is_last_record {
             read
         } else {
             self.read
@@ -82,32 +88,33 @@ impl PipeWriter {
         }
     }
 
-    /// Writes a buffer, and then follows the reader until it has taken all or `queue` has the next
-    /// buffer. Once `queue` is closed, it stops at the end of a line.
+    /// Writes `output`, and then follows the reader until it has taken all or `queue` has more.
+    /// Once `queue` is closed, it stops at the end of a record.
     pub(super) fn write(
         &mut self,
         out: &mut dyn Write,
-        buffer: &[u8],
-        queue: &mpsc::Receiver<Vec<u8>>,
+        output: &Output,
+        queue: &mpsc::Receiver<Output>,
     ) -> io::Result<()> {
-        let without_line_end = &buffer[..buffer.len().saturating_sub(1)];
-        let last_line_start = memrchr(b'\n', without_line_end).map_or(0, |end| end + 1);
-        let (lines, last_line) = buffer.split_at(last_line_start);
+        let last_start = output.record_starts.last().copied().unwrap_or(0);
+        let (earlier, last) = output.bytes.split_at(last_start);
 
-        self.write_lines(out, lines, false, queue)?;
+        self.write_records(out, earlier, &output.record_starts, queue)?;
         self.wait_until_empty(queue)?;
-        self.write_lines(out, last_line, true, queue)?;
+        self.write_records(out, last, &[], queue)?;
         self.wait_until_empty(queue)
     }
 
-    fn write_lines(
+    /// Writes `bytes` in pieces that end at `boundaries`. Without any, it is a single record.
+    fn write_records(
         &mut self,
         out: &mut dyn Write,
-        mut lines: &[u8],
-        is_one_line: bool,
-        queue: &mpsc::Receiver<Vec<u8>>,
+        bytes: &[u8],
+        boundaries: &[usize],
+        queue: &mpsc::Receiver<Output>,
     ) -> io::Result<()> {
-        while !lines.is_empty() && !queue.is_closed() {
+        let mut start = 0;
+        while start < bytes.len() && !queue.is_closed() {
             let has_room = self.pipe.wait_for_room(MAX_MEASURE_INTERVAL);
             let unread_bytes = self.measure();
             if !has_room? {
@@ -116,17 +123,18 @@ impl PipeWriter {
 
             // The pages of a pipe may be only half full.
             let room = MAX_WRITE_BYTES.saturating_sub(unread_bytes.saturating_mul(2));
-            let (piece, rest) = lines.split_at(whole_lines(lines, room.max(MIN_WRITE_BYTES)));
-            out.write_all(piece)?;
+            let end =
+                piece_end(boundaries, start, room.max(MIN_WRITE_BYTES)).unwrap_or(bytes.len());
+            out.write_all(&bytes[start..end])?;
             out.flush()?;
-            self.position.add_write(piece.len(), is_one_line);
-            lines = rest;
+            self.position.add_write(end - start, boundaries.is_empty());
+            start = end;
         }
         Ok(())
     }
 
     /// Returns early if there is more to write, or if `queue` is closed.
-    fn wait_until_empty(&mut self, queue: &mpsc::Receiver<Vec<u8>>) -> io::Result<()> {
+    fn wait_until_empty(&mut self, queue: &mpsc::Receiver<Output>) -> io::Result<()> {
         let mut interval = MIN_MEASURE_INTERVAL;
         while queue.is_empty() && !queue.is_closed() {
             // A reader may close the pipe after it has taken everything, which is no error.
@@ -156,14 +164,11 @@ impl PipeWriter {
     }
 }
 
-/// Returns the length of the lines that fit into `room`, or of the first line if none does.
-fn whole_lines(lines: &[u8], room: usize) -> usize {
-    let Some(fitting) = lines.get(..room) else {
-        return lines.len();
-    };
-    memrchr(b'\n', fitting)
-        .or_else(|| memchr(b'\n', lines))
-        .map_or(lines.len(), |end| end + 1)
+/// Returns the last boundary that is within `room` after `start`, or else the first after `start`.
+fn piece_end(boundaries: &[usize], start: usize, room: usize) -> Option<usize> {
+    let later = &boundaries[boundaries.partition_point(|boundary| *boundary <= start)..];
+    let fitting = later.partition_point(|boundary| *boundary <= start + room);
+    later.get(fitting.saturating_sub(1)).copied()
 }
 
 #[cfg(test)]

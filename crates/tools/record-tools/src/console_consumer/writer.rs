@@ -8,19 +8,21 @@ use std::thread::Thread;
 use ottla_sys::streams::OutputPipe;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::pipe::PipeWriter;
+use super::pipe::{Output, PipeWriter};
 
 /// The writer queue's capacity. Two lets one buffer be filled while another is written.
 const QUEUE_CAPACITY: usize = 2;
 
 pub(crate) struct Writer {
     /// `None` after [`Writer::close`].
-    buffers: Option<mpsc::Sender<Vec<u8>>>,
+    buffers: Option<mpsc::Sender<Output>>,
     thread: Thread,
     /// Whether bytes count as taken only when they have left a pipe, and not once they are written.
     pub(super) follows_pipe: bool,
     taken_bytes: watch::Receiver<u64>,
     pub(super) sent_bytes: u64,
+    /// Where the records begin in the buffer that is sent next.
+    pub(super) record_starts: Vec<usize>,
     /// Buffers returned by the writer thread for reuse.
     empty: std_mpsc::Receiver<Vec<u8>>,
     done: oneshot::Receiver<(Box<dyn Write + Send>, io::Result<()>)>,
@@ -32,7 +34,7 @@ pub(crate) struct WriterFailed;
 
 impl Writer {
     pub(super) fn start(mut out: Box<dyn Write + Send>, pipe: Option<OutputPipe>) -> Writer {
-        let (buffers, mut filled) = mpsc::channel::<Vec<u8>>(QUEUE_CAPACITY);
+        let (buffers, mut filled) = mpsc::channel::<Output>(QUEUE_CAPACITY);
         let (taken_sender, taken_bytes) = watch::channel(0u64);
         let (empty_sender, empty) = std_mpsc::channel();
         let (done_sender, done) = oneshot::channel();
@@ -41,21 +43,22 @@ impl Writer {
         let writing = std::thread::spawn(move || {
             let mut pipe = pipe.map(|pipe| PipeWriter::new(pipe, taken_sender.clone()));
             let mut result = Ok(());
-            while let Some(mut buffer) = filled.blocking_recv() {
+            while let Some(mut output) = filled.blocking_recv() {
+                let length = output.bytes.len() as u64;
                 result = match &mut pipe {
-                    Some(pipe) => pipe.write(&mut out, &buffer, &filled),
+                    Some(pipe) => pipe.write(&mut out, &output, &filled),
                     None => out
-                        .write_all(&buffer)
+                        .write_all(&output.bytes)
                         .and_then(|()| out.flush())
-                        .map(|()| taken_sender.send_modify(|taken| *taken += buffer.len() as u64)),
+                        .map(|()| taken_sender.send_modify(|taken| *taken += length)),
                 };
                 if result.is_err() {
                     break;
                 }
 
-                buffer.clear();
+                output.bytes.clear();
                 // Ignore errors: the receiver is only dropped on shutdown.
-                let _ = empty_sender.send(buffer);
+                let _ = empty_sender.send(output.bytes);
             }
 
             // Closing these channels makes `send` and `drain` fail.
@@ -69,6 +72,7 @@ impl Writer {
             follows_pipe,
             taken_bytes,
             sent_bytes: 0,
+            record_starts: Vec::new(),
             empty,
             done,
         }
@@ -84,7 +88,10 @@ impl Writer {
         let permit = buffers.reserve().await.map_err(|_| WriterFailed)?;
         let next = self.empty.try_recv().unwrap_or_default();
         self.sent_bytes += buffer.len() as u64;
-        permit.send(std::mem::replace(buffer, next));
+        permit.send(Output {
+            bytes: std::mem::replace(buffer, next),
+            record_starts: std::mem::take(&mut self.record_starts),
+        });
         self.thread.unpark();
         Ok(())
     }

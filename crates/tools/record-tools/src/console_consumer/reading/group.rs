@@ -74,7 +74,7 @@ impl ReadLoop<'_> {
     async fn print_partition(
         &mut self,
         session: &mut Session,
-        writer: &Writer,
+        writer: &mut Writer,
         partition: &TopicPartition,
         offsets: &mut PartitionOffsets,
         count: usize,
@@ -126,6 +126,7 @@ impl ReadLoop<'_> {
             if length == length_before {
                 offsets.skip_to(next, record.leader_epoch);
             } else {
+                writer.record_starts.push(length_before);
                 offsets.add_printed(writer.sent_bytes + length as u64, next, record.leader_epoch);
             }
         }
