@@ -319,6 +319,7 @@ async fn unnamed_and_repeated_columns_are_named_by_position() {
         (",a,b\n1,x,y\n", indexed),
         ("'','a','b'\r'1','x','y'\r", indexed),
         ("\ta\tb\n1\tx\ty\n", indexed),
+        (",b\n1,x\n", "{'column_1':'1','b':'x'}"),
         (",0,1\n0,x,y\n", "{'column_1':'0','0':'x','1':'y'}"),
         (
             ",a,b\n0,,\n1,x,y\n",
@@ -374,8 +375,7 @@ async fn an_ambiguous_layout_is_rejected_and_its_flag_resolves_it() {
         (",Towns,\na,b,\n1,x,\n", title, "--header-line 2"),
         ("Towns, 2026;\na;b\n1;x\n", title, "--header-line 2"),
         ("Towns, 2026\nDraft\na\tb\n1\tx\n", title, "--header-line 3"),
-        // pandas and R write row names without a name above them.
-        (",b\n1,x\n", title, row_names),
+        // R writes row names without a cell above them.
         ("'b'\n'1','x'\n", title, row_names),
         ("'a' 'b'\n1 'x'\n", "misplaced quote", "--delimiter \\x20"),
     ] {
@@ -459,7 +459,9 @@ async fn csv_may_lack_a_header_or_the_last_cells_of_a_row() {
         ("", "a,b\r\n1,x\r\n2\r\n", both, ""),
         ("", "a,b,\n1,x\n2,", both, ""),
         ("", "a,b\n1,x\n2", "", "seems to be cut off"),
-        ("", "a,b,c\n1,x,y\n(1 row)\n", "", "line 3 has only 1 of 3"),
+        ("", "a,b\n1,x\n2,\n\x1a", both, ""),
+        ("", "a,b,c\n1,x,y\nThe end\n", "", "line 3 has only 1 of 3"),
+        ("", "a,b\n1,x\n(1 row)\n", "", "line 3 has only 1 of 2"),
         ("", "```\na\nx\n```\n", "", "Markdown"),
         ("--columns a,b", "1;x\n2;\n", both, ""),
         ("--columns a,b", "a,b\n1,x\n2,\n", both, ""),

@@ -127,7 +127,9 @@ impl Header {
             );
         }
         // This is a footer, the rest of a cell with a line break, or a row with another separator.
-        if width == 1 && named > 2 && !is_number(&cells[0]) {
+        // Below two columns a single cell is common, so only a form such as `(2 rows)` counts.
+        let is_remark = cells[0].starts_with('(') && cells[0].ends_with(')');
+        if width == 1 && named > 1 && (is_remark || (named > 2 && !is_number(&cells[0]))) {
             bail!(
                 "line {line} has only 1 of {named} columns: '{}'; add its separators, remove \
                  it, or skip a preamble with --header-line",

@@ -79,7 +79,8 @@ fn evidence(above: &[Row], names: &Row, below: &[Row]) -> Option<(bool, usize)> 
         return None;
     }
 
-    let min_values = if first.is_label() { 1 } else { 2 };
+    let is_set_off = first.is_label() || names.follows_blank_line;
+    let min_values = if is_set_off { 1 } else { 2 };
     let heads_values = (0..names.filled_cells()).any(|column| {
         let cells = below.iter().filter_map(|row| row.cells.get(column));
         let filled: Vec<&str> = cells.filter(|cell| !cell.trim().is_empty()).collect();
@@ -160,7 +161,7 @@ mod tests {
             ("Account:,12|Owner:,Ada|name,city|Bob,Rome", 3),
             ("Exported,3 March|name,score|ann,1|bob,2", 2),
             ("Exported:,3 March|By,me|name,score|ann,1|bob,2", 3),
-            ("Account,Main|Owner,Ada||name,score|ann,1|bob,2", 4),
+            ("Account,Main|Owner,Ada||name,score|ann,1", 4),
             ("Details,,Values,|id,name,sum,day|1,a,5,mon|2,b,6,tue", 2),
             ("Bank,Main,|Number,1234,|day,text,sum|1.3.,a,5|2.3.,b,6", 3),
             ("# Exported: 2026-03-15|# Source: shop|name|Ada", 3),

@@ -95,7 +95,7 @@ pub(super) fn split(
     } else if is_header_doubtful && looks_like_data(&row.cells) {
         bail!(
             "line {line} looks like data, not column names; name the columns with --columns, or \
-             add --header-line {line} if it is the header"
+             give the header's line with --header-line, even if it is this one"
         );
     }
 
@@ -105,8 +105,10 @@ pub(super) fn split(
         header.push_record(rows.reader.get_mut(), &row, used_columns)?;
     }
 
-    // A spreadsheet pads its title to the width of the table.
-    let has_one_name = is_header_doubtful && first_row.filled_cells() == 1;
+    // A spreadsheet pads its title to the width of the table, while pandas writes an unnamed index
+    // before a single column.
+    let is_series = first_row.cells.len() == 2 && first_row.cells[0].is_empty();
+    let has_one_name = is_header_doubtful && first_row.filled_cells() == 1 && !is_series;
     let mut first_rows = is_header_doubtful.then(|| vec![first_row.clone()]);
 
     while rows.next(&mut row)? {
@@ -224,7 +226,9 @@ impl Rows<'_> {
             let line = stream.line;
             let length = length - breaks;
 
-            let is_blank = self.parsed.iter().all(|cell| cell.trim_ascii().is_empty());
+            // DOS programs end a file with Ctrl-Z.
+            let is_empty = |cell: &[u8]| matches!(cell.trim_ascii(), [] | [0x1a]);
+            let is_blank = self.parsed.iter().all(is_empty);
             if let Some(first_line) = self.possible_title.filter(|_| !is_blank) {
                 if self.parsed.len() > 1 {
                     self.possible_title = None;
