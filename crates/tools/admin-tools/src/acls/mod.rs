@@ -191,10 +191,10 @@ async fn remove(
 
     if dry_run {
         report::planned_removal(session, &found)?;
-        return report::remaining(&remaining, &found);
+        return report::remaining(&remaining, &found, dry_run);
     }
     if found.is_empty() && !remaining.is_empty() {
-        return report::remaining(&remaining, &found);
+        return report::remaining(&remaining, &found, dry_run);
     }
     if !force && !found.is_empty() && !report::confirm_removal(session, &found)? {
         return Ok(Exit::FAILURE);
@@ -213,7 +213,7 @@ async fn remove(
     committed.wait_for_brokers(session, admin).await;
 
     report::removed(session, &removed)?;
-    report::remaining(&remaining, &found)
+    report::remaining(&remaining, &found, dry_run)
 }
 
 /// Rejects a principal such as `user:bob`, unless an ACL to remove has that very spelling.

@@ -263,6 +263,7 @@ pub(super) fn removed(session: &mut Session, acls: &[AclBinding]) -> anyhow::Res
 pub(super) fn remaining(
     remaining: &BTreeSet<Acl>,
     matched: &AclsByResource,
+    dry_run: bool,
 ) -> anyhow::Result<Exit> {
     let Some(first) = remaining.first() else {
         return Ok(Exit::SUCCESS);
@@ -270,8 +271,10 @@ pub(super) fn remaining(
 
     let outcome = if matched.is_empty() {
         "no ACL matches exactly, and"
-    } else {
+    } else if dry_run {
         "even without the matching ACLs,"
+    } else {
+        "the matching ACLs were removed, but"
     };
     let effect = if first.permission_type == AclPermissionType::Deny {
         "denied"
