@@ -232,7 +232,23 @@ async fn removed_access_ends_or_the_command_fails() {
     }
 
     run_ok(acls("deny bob read topic salaries")).await;
-    run_ok(at(&broker, "ottla users remove bob")).await;
+    run_ok(acls("allow * read topic shop")).await;
+    assert_fails(
+        acls("remove bob read topic shop --yes"),
+        "were removed, but the access is still allowed by ALLOW User:* READ",
+    )
+    .await;
+    let said = at(&broker, "ottla users remove * --yes").transcript().await;
+    assert!(said.contains("'*' is not a user"), "{said}");
+    run_ok(acls("remove * read topic shop --yes")).await;
+
+    // Bob has no password, so only his ACLs would go.
+    let said = at(&broker, "ottla users remove bob").transcript().await;
+    assert!(
+        said.contains("User:bob ALL on TOPIC LITERAL orders") && said.contains(REFUSAL),
+        "{said}"
+    );
+    run_ok(at(&broker, "ottla users remove bob --yes")).await;
     let left = run_ok(acls("list")).await;
     assert!(left.contains("DENY") && !left.contains("ALLOW"), "{left}");
 }

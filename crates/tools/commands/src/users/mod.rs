@@ -21,6 +21,8 @@ use ottla_client_core::Admin;
 use ottla_client_core::admin::{
     AclBindingFilter, ScramCredentialInfo, UserScramCredentialAlteration as Alteration,
 };
+use ottla_operations::acls::explain::binding_to_acl;
+use ottla_operations::acls::text::acl_text;
 use ottla_operations::acls::{exact_filter, remove as remove_acls};
 use ottla_operations::configs::{credentials, quotas};
 use ottla_security::command::PASSWORD_COMMAND;
@@ -175,6 +177,11 @@ fn parse(options: &Options) -> Result<Request, Usage> {
         [action @ ("add" | "password"), user] => {
             (action, user, &["file", "format", "password-file"])
         }
+        ["remove", "*"] => {
+            return Err(Usage::new(
+                "'*' is not a user; for the ACLs of all users, see 'ottla acls remove --help'",
+            ));
+        }
         ["remove", user] => ("remove", user, &[]),
         [other, ..] => {
             return Err(Usage(format!(
@@ -252,8 +259,8 @@ async fn alter(
 
     if !has_single_store && !session.quiet() {
         session.warn(
-            "this applies only to SCRAM logins, because the cluster does not use the single user \
-             store of --secure",
+            "the password applies only to SCRAM logins, because the cluster does not use the \
+             single user store of --secure",
         );
     }
     Ok(())
@@ -404,18 +411,29 @@ async fn remove(
         bail!(unknown_user(user));
     }
 
+    if !allowed.is_empty() && !session.quiet() {
+        let lines = allowed.iter().map(|binding| {
+            let acl = binding_to_acl(binding.clone());
+            format!("{} from {}", acl_text(&acl), acl.host)
+        });
+        session.announce("These ACLs will be removed", lines)?;
+    }
+
+    // A name without a password logs in another way, so this would only take its access away.
     let what = format!("user '{user}' and {}", pluralize(allowed.len(), "ACL"));
-    if !session.confirm(&format!("Remove {what}?"), false)? {
+    if !session.confirm(&format!("Remove {what}?"), stored.is_empty())? {
         return Ok(());
     }
 
-    let deletions = mechanisms(stored).map(|mechanism| Alteration::Deletion { mechanism });
-    alter(session, admin, user, deletions.collect()).await?;
+    if !stored.is_empty() {
+        let deletions = mechanisms(stored).map(|mechanism| Alteration::Deletion { mechanism });
+        alter(session, admin, user, deletions.collect()).await?;
+    }
 
     let filters: Vec<AclBindingFilter> = allowed.iter().map(exact_filter).collect();
     if let Some(last) = filters.last() {
         remove_acls(admin, &filters).await.with_context(|| {
-            format!("'{user}' has no password now, but still has ACLs; run this command again")
+            format!("'{user}' has no password now, but still has ACLs; run this again with --yes")
         })?;
 
         // Brokers apply the removals of one request together, so one stands for all.
