@@ -1374,7 +1374,7 @@ async fn flush_and_close_return_the_first_failure_once() {
     for value in ["first", "second"] {
         send(&producer, value).await.await.expect_err("rejected");
     }
-    let flushed = producer.flush().await.expect("delivered");
+    let flushed = producer.flush().await;
     assert_eq!(code(flushed), Err(Some(ErrorCode::InvalidRecord)));
     assert_eq!(producer.flush().await, Ok(()));
 

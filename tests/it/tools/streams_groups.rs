@@ -362,13 +362,13 @@ async fn more_partitions_cause_a_warning_unless_the_state_is_behind_a_repartitio
     streams::leave(&mut connection);
     assert!(warns("in").await);
     assert!(!warns("clicks").await);
-    super::run_ok(call_at(&broker, "ottla topics delete|app-store-changelog")).await;
+    run_ok(call_at(&broker, "ottla topics delete|app-store-changelog")).await;
     assert!(!warns("in").await);
 
     // With the classic protocol, only the names and the committed offsets show the application.
     connection.create_topic("old-store-changelog", 2);
     let commit = "ottla groups reset|old|-t|clicks|--to-earliest|--execute|--yes";
-    super::run_ok(call_at(&broker, commit)).await;
+    run_ok(call_at(&broker, commit)).await;
     super::assert_fails(
         call_at(&broker, "ottla topics alter|clicks|-p|4"),
         "is the input of 'old'",
