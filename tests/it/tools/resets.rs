@@ -117,7 +117,7 @@ async fn a_running_group_is_previewed_and_reset_once_it_is_empty() {
     );
     let skip = "ottla groups reset|billing|-p|1|--shift-by|1";
     for (flags, error) in [
-        ("--execute", "stop its member first"),
+        ("--execute", "stop its member first, or add --wait"),
         ("--wait|100ms", "still has members, so nothing was changed"),
         ("--wait|-t|typo", "topic 'typo' does not exist"),
     ] {

@@ -69,7 +69,6 @@ async fn run_when_empty(
     loop {
         // The first plan finds mistakes while the application still runs.
         let (plan, notices) = plan(session, tool, request, slice::from_ref(group)).await?;
-        let is_running = |notice: &Notice| matches!(notice, Notice::Running { .. });
         if !notices.iter().any(is_running) {
             match finish(session, tool, request, plan, notices).await {
                 Err(error) if has_met_member(&error) => {}
@@ -96,6 +95,10 @@ async fn run_when_empty(
     }
 }
 
+fn is_running(notice: &Notice) -> bool {
+    matches!(notice, Notice::Running { .. })
+}
+
 /// Returns whether a commit was rejected because a member joined after the plan was made.
 fn has_met_member(error: &anyhow::Error) -> bool {
     let mut causes = error
@@ -116,6 +119,7 @@ async fn finish(
     let executes = request.mode == Mode::Execute;
 
     let question = notices.iter().find_map(|it| similar_name(request, it));
+    let has_advice = notices.iter().any(is_running);
     let mut exit = print_notices(session, tool, notices)?;
     if tool.kind == Kind::Share && !plan.skipped.is_empty() {
         return Ok(exit);
@@ -156,7 +160,7 @@ async fn finish(
     print_effects(session, request, &plan, &plan.new);
 
     let is_implicit = request.mode == Mode::DefaultDryRun && !session.prints_kafkas_notices();
-    if is_implicit && !plan.new.is_empty() {
+    if is_implicit && !has_advice && !plan.new.is_empty() {
         session.warn("this is a dry run; add --execute to change the offsets");
     }
     printed.map(|()| exit)

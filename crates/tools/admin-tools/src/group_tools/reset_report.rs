@@ -54,13 +54,16 @@ pub(super) fn print_notices(
                 if is_like_kafka {
                     writeln!(session.out, "\nError: {message}.")?;
                 } else {
-                    let failure = Failure::new(message).advise(stop_members_hint(members));
+                    let mut advice = stop_members_hint(members);
+                    if session.is_short() {
+                        advice.push_str(", or add --wait");
+                    }
+                    let failure = Failure::new(message).advise(advice);
                     exit = session.report(&failure.into());
                 }
             }
-            Notice::Running { group, members } => session.warn(format_args!(
-                "group '{group}' is running; to apply this, {}, or add --wait",
-                stop_members_hint(members)
+            Notice::Running { group } => session.warn(format_args!(
+                "group '{group}' is running; stop it and add --execute, or add --wait"
             )),
             Notice::Skipped(error) => exit = session.report(&worded(behavior, error)),
             Notice::NewGroup(_) if session.quiet() => {}
@@ -161,6 +164,7 @@ pub(super) fn print_offsets(
     let new = &plan.new;
 
     match session.format() {
+        Format::Plain if new.is_empty() && session.is_short() => {}
         _ if request.exports => {
             let is_single_group = request.reset.groups.named().len() == 1;
             let csv = resets::reset_csv(new, is_single_group, tool.behavior.quotes_csv_like_kafka);

@@ -107,7 +107,7 @@ pub(super) const RESET: ShortCommand = ShortCommand {
         if args.has("from-file") && !args.has("group") && args.peek().is_none() {
             args.set("all-groups");
         }
-        take_group_after_wait(args);
+        take_wait(args);
         take_one_group(args)?;
         if args.has_any(&["topic", "from-file", "from-group"]) {
             select_partitions(args)?;
@@ -239,15 +239,16 @@ fn take_groups(args: &mut ShortArgs) -> Result<(), Usage> {
     args.move_operands_to_flag("group", "GROUP")
 }
 
-/// In `reset --wait GROUP`, the flag's optional value is the group.
-fn take_group_after_wait(args: &mut ShortArgs) {
-    if args.has_any(&["group", "all-groups"]) || args.peek().is_some() {
-        return;
-    }
+/// Gives `--wait` the value that the tool requires, which is empty for no limit. In `reset --wait
+/// GROUP`, the word after the flag is the group.
+fn take_wait(args: &mut ShortArgs) {
+    let has_group = args.has_any(&["group", "all-groups"]) || args.peek().is_some();
 
     for value in args.take("wait") {
-        args.set("wait");
-        if !value.is_empty() {
+        if has_group || value.is_empty() {
+            args.add("wait", value);
+        } else {
+            args.add("wait", "");
             args.add("group", value);
         }
     }

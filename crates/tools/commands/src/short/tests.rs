@@ -97,6 +97,11 @@ const REDEFINED_FLAGS: &[(&str, &[&str], &str)] = &[
         "the tool's help describes their use with --explain",
     ),
     (
+        "kafka-consumer-groups",
+        &["wait"],
+        "a reset waits for the members to leave, by default without limit",
+    ),
+    (
         "kafka-console-consumer",
         &["exit-at-end", "from-beginning"],
         "they are the default, and so hidden",

@@ -90,7 +90,6 @@ pub enum Notice {
     /// The group has members, so its offsets can be previewed but not yet changed.
     Running {
         group: String,
-        members: usize,
     },
     /// A group is skipped, because it cannot be described.
     Skipped(GroupError),
@@ -234,10 +233,9 @@ impl Reset {
             };
 
             match group.activity() {
-                Some((_, members)) if self.plans_active_groups => notices.push(Notice::Running {
-                    group: id.clone(),
-                    members,
-                }),
+                Some(_) if self.plans_active_groups => {
+                    notices.push(Notice::Running { group: id.clone() });
+                }
                 Some((state, members)) => {
                     notices.push(Notice::Active {
                         group: id.clone(),
