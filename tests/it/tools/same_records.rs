@@ -20,8 +20,7 @@ use super::terminal::on_terminal;
 const SEED: u64 = 1;
 const SCHEMA: &str = r#"{"type": "record", "name": "Order", "fields": [
     {"name": "id", "type": "string"}, {"name": "amount", "type": "int"}]}"#;
-/// A time in 2100, so that retention deletes nothing.
-const START_MS: u64 = 4_102_444_800_000;
+const START_MS: u64 = 1_767_225_600_000;
 
 #[derive(Clone, Copy, Debug)]
 enum Way {
@@ -76,7 +75,7 @@ impl Fixture {
         let broker = Broker::start_with(&[
             "--ephemeral",
             "--with=schema-registry=0",
-            "--override=log.message.timestamp.after.max.ms=9223372036854775807",
+            "--override=log.retention.ms=-1",
             "--override=group.initial.rebalance.delay.ms=0",
         ]);
         let registry = broker.process.word_after("schema-registry ready on ");
