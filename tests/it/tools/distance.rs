@@ -503,7 +503,7 @@ async fn consumer_waits_for_a_leader_that_is_still_creating_its_logs() {
 
     step(
         &broker.servers(),
-        "ottla consume t --tail 1 => a total of 0 messages",
+        "kafka-console-consumer --topic t --tail 1 --exit-at-end => a total of 0 messages",
     )
     .await;
 }
