@@ -44,7 +44,7 @@ async fn records_past_retention_are_refused_and_each_advice_works() {
     assert_fails(import("t --create").input(export), advice).await;
     assert_fails(import("t --create").piped_input(export), advice).await;
     assert_fails(import("t --create --dry-run").input(export), advice).await;
-    assert_eq!(run_ok(call_at(&broker, "ottla topics list")).await, "");
+    assert_fails(call_at(&broker, "ottla consume t"), "does not exist").await;
 
     run_ok(import("t --create --config retention.ms=-1").piped_input(export)).await;
     assert_eq!(
