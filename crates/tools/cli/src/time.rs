@@ -59,6 +59,7 @@ fn parse_time_in(text: &str, now_ms: i64, zone: fn() -> TimeZone) -> Result<i64,
     }
 
     if let Some(length) = text.strip_prefix('-').or_else(|| text.strip_suffix(" ago"))
+        && !length.starts_with('+')
         && let Ok(ms) = duration_ms(length)
     {
         return Ok(now_ms.saturating_sub(ms));
