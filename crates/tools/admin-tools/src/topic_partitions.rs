@@ -24,16 +24,16 @@ pub fn parse_topics(arguments: &[&str], is_like_kafka: bool) -> Result<Topics, U
 
 /// Parses `TOPIC:0,2`, and also `TOPIC:0-3`, which Kafka's tool does not support.
 fn topic_partitions(argument: &str, is_like_kafka: bool) -> Result<Vec<TopicPartition>, Usage> {
-    let kafka_message = match parse_as_kafka(argument) {
-        Ok(partitions) => return Ok(partitions),
-        Err(error) => error.0,
-    };
+    // Kafka reads `-3` as a partition, although it looks like a range without a start.
+    match parse_as_kafka(argument) {
+        result if is_like_kafka => return result,
+        Ok(listed) if listed.iter().all(|one| one.partition >= 0) => return Ok(listed),
+        _ => {}
+    }
+
     let usage = Usage(format!(
         "'{argument}' is not TOPIC or TOPIC:PARTITION,..., as in orders:0,1"
     ));
-    if is_like_kafka {
-        return Err(Usage(kafka_message));
-    }
     let (topic, partitions) = argument.split_once(':').ok_or_else(|| usage.clone())?;
     let numbers = Partitions::parse(partitions).and_then(|partitions| partitions.numbers());
     Ok(numbers
