@@ -272,7 +272,9 @@ async fn filters_select_records_and_a_template_formats_them() {
         "! kafka-console-consumer: --format: unknown token %x; use %t, %p, %o, %k, %K, %s, %S, %R, \
          %T, %d, %h or %% for a percent sign\n\
          ! Try 'kafka-console-consumer --help' for the options.\nexit code 1\n",
-        "! kafka-console-consumer: --format and --output cannot be used together\n\
+        "{\"error\":{\"code\":\"INVALID_ARGUMENTS\",\
+         \"message\":\"--format and --output cannot be used together\"}}\n\
+         ! kafka-console-consumer: --format and --output cannot be used together\n\
          ! Try 'kafka-console-consumer --help' for the options.\nexit code 1\n",
     ];
 

@@ -143,13 +143,12 @@ async fn a_tombstone_is_not_an_unreadable_record() {
     run_ok(call_at(&broker, "kafka-console-producer --topic t --input json").input(records)).await;
 
     for (flags, expected) in [
-        ("--where .n|test(\"x\")", "9;"),
-        ("--select .n|ascii_upcase", "3;"),
-        ("--select .", "9;-1;"),
+        ("--where=.n|test(\"x\")", "9;"),
+        ("--select=.n|ascii_upcase", "3;"),
+        ("--select=.", "9;-1;"),
     ] {
-        let (flag, filter) = flags.split_once(' ').expect("two words");
-        let search = call_at(&broker, &format!("{ALL} --topic t --format %S; {flag}"));
-        let printed = stdout_and_stderr(search.argument(filter)).await;
+        let search = call_at(&broker, &format!("{ALL} --topic t --format %S;"));
+        let printed = stdout_and_stderr(search.argument(flags)).await;
         assert_eq!(printed, (expected.to_owned(), String::new()), "{flags}");
     }
 }
