@@ -44,7 +44,8 @@ async fn commands_answer_in_json() {
         ),
         (
             "tree none",
-            "! kafka-metadata-shell: none: no such file or directory\nexit code 1",
+            "{\"error\":{\"code\":\"FAILED\",\"message\":\"none: no such file or directory\"}}\n\
+             ! kafka-metadata-shell: none: no such file or directory\nexit code 1",
         ),
     ] {
         assert_eq!(

@@ -83,8 +83,8 @@ impl JsonError {
         document
     }
 
-    /// Prints the object after the command has failed and its output is flushed.
-    pub(crate) fn print(&mut self) {
+    /// Writes the object after the command has failed and its output is flushed.
+    pub(crate) fn write(&mut self, out: &mut dyn Write) -> io::Result<()> {
         let last_byte = LAST_BYTE.load(Ordering::Relaxed);
         let unexplained = (last_byte == 0).then(|| {
             let message = self.last_warning.as_deref();
@@ -92,16 +92,15 @@ impl JsonError {
         });
 
         let error = self.error.take().or(unexplained);
-        if let Some(error) = error.filter(|_| !self.is_omitted) {
-            let line_end = if matches!(last_byte, 0 | b'\n') {
-                ""
-            } else {
-                "\n"
-            };
+        let Some(error) = error.filter(|_| !self.is_omitted) else {
+            return Ok(());
+        };
 
-            // The session's own stream may have stayed with a thread. The reader may be gone too.
-            let _ = writeln!(io::stdout(), "{line_end}{error}");
+        if !matches!(last_byte, 0 | b'\n') {
+            writeln!(out)?;
         }
+        writeln!(out, "{error}")?;
+        out.flush()
     }
 }
 

@@ -101,6 +101,15 @@ pub struct Session {
     pub(crate) json_error: JsonError,
 }
 
+fn standard_output(is_terminal: bool) -> Box<dyn Write + Send> {
+    let out = BufWriter::new(TrackedStdout(io::stdout()));
+    if is_terminal {
+        Box::new(EscapingWriter::output(out))
+    } else {
+        Box::new(out)
+    }
+}
+
 impl Session {
     /// Creates a session with the streams and the environment of this process.
     ///
@@ -115,15 +124,8 @@ impl Session {
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
             .collect::<BTreeMap<_, _>>();
 
-        let out = BufWriter::new(TrackedStdout(io::stdout()));
-        let out: Box<dyn Write + Send> = if terminals.stdout {
-            Box::new(EscapingWriter::output(out))
-        } else {
-            Box::new(out)
-        };
-
         let mut session = Session::new(
-            out,
+            standard_output(terminals.stdout),
             Box::new(io::stderr()),
             terminals,
             environment,
@@ -579,9 +581,9 @@ impl Session {
         message
     }
 
-    /// Completes an error's line. Kafka-equivalent tools append the Java exception, which scripts search
-    /// for; a terminal gets only its name. Compatibility mode keeps Kafka's line unchanged, and
-    /// adds a second one in place of the stack trace.
+    /// Completes an error's line. Kafka-equivalent tools append the Java exception, which scripts
+    /// search for; a terminal gets only its name. Compatibility mode keeps Kafka's line unchanged,
+    /// and adds a second one in place of the stack trace.
     fn with_exception(&self, line: String, error: &anyhow::Error) -> String {
         let replaces_kafka_tool = self.compat || self.program.starts_with("kafka-");
         let Some(exception) = java_exception::from_error(error).filter(|_| replaces_kafka_tool)
@@ -767,7 +769,9 @@ impl Session {
         let has_failed = exit != Exit::SUCCESS && !exit.is_from_signal();
         let is_like_kafka = self.compat && !self.program.starts_with("ottla");
         if has_failed && self.format == Format::Json && !is_like_kafka {
-            self.json_error.print();
+            // The session's own stream may have stayed with a thread. The reader may be gone too.
+            let mut out = standard_output(self.real_terminals.stdout);
+            let _ = self.json_error.write(&mut out);
         }
         exit
     }
