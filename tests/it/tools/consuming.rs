@@ -215,6 +215,25 @@ async fn a_group_is_told_of_records_that_were_deleted_unread() {
 }
 
 #[tokio::test]
+async fn a_commit_at_the_limit_has_a_leader_epoch_except_in_kafkas_mode() {
+    let broker = Broker::start();
+    produce(&broker, "t", &"x\n".repeat(10)).await;
+
+    for (group, compat, expected) in [("ours", "", "0"), ("kafkas", "1", "-")] {
+        let line = format!(
+            "kafka-console-consumer --topic t --from-beginning --max-messages 4 --group {group}"
+        );
+        run_ok(call_at(&broker, &line).variable("KAFKA_CLI_COMPAT", compat)).await;
+
+        let line = format!("kafka-consumer-groups --describe --verbose --group {group}");
+        let table = run_ok(call_at(&broker, &line).variable("KAFKA_CLI_COMPAT", "1")).await;
+        let row = table.lines().find(|row| row.starts_with(group));
+        let columns = Vec::from_iter(row.expect("a row").split_whitespace());
+        assert_eq!(columns[3..5], [expected, "4"], "{table}");
+    }
+}
+
+#[tokio::test]
 async fn a_pipe_is_told_of_deleted_records_and_of_nothing_else() {
     let broker = Broker::start();
     let stderr = async |flags: &str, compat: &str| {

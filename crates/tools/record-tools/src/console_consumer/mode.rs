@@ -24,6 +24,8 @@ pub(crate) struct Mode {
     pub(crate) reports_missing_topics: bool,
     /// `--timeout-ms` is extended by the network's latency until the first records arrive.
     pub(crate) allows_for_latency: bool,
+    /// If `--max-messages` ends reading within a poll, the commit has no leader epoch.
+    pub(crate) omits_epoch_at_limit: bool,
     /// A group commits a record when it has left the pipe, and not once it is written.
     pub(crate) follows_pipe: bool,
 
@@ -58,6 +60,7 @@ impl Mode {
             creates_topics: compat,
             reports_missing_topics: !compat,
             allows_for_latency: !compat,
+            omits_epoch_at_limit: compat,
             follows_pipe: !compat,
             kafka_formatters: compat,
             discovers_registry: !compat,

@@ -44,6 +44,13 @@ impl PartitionOffsets {
         });
     }
 
+    /// Makes the last offset one without a leader epoch.
+    pub(super) fn forget_leader_epoch(&mut self) {
+        if let Some(last) = self.0.back_mut() {
+            last.leader_epoch = None;
+        }
+    }
+
     /// Returns the offset to commit after `taken_bytes` of the output, and forgets earlier ones.
     pub(super) fn advance(&mut self, taken_bytes: u64) -> Option<OffsetAndMetadata> {
         let taken = self

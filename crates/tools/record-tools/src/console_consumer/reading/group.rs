@@ -94,6 +94,9 @@ impl ReadLoop<'_> {
 
         for (index, record) in run.iter().enumerate() {
             if self.printer.has_reached_limit() {
+                if self.request.mode.omits_epoch_at_limit {
+                    offsets.forget_leader_epoch();
+                }
                 self.seek_back(&rest[index..]);
                 return Err(EndReason::Done);
             }
