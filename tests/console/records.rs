@@ -380,8 +380,11 @@ fn a_change_destroys_no_more_than_its_preview_has_shown() {
         ["invalid", ""]
     );
 
+    // The lag matters only in a compacted topic.
     let lag = |ms: &str| json!({"resource": "topic", "name": "t", "changes": {"min.compaction.lag.ms": ms}});
-    browser.ask("configs/alter", lag("60000"));
+    let mut compact = lag("60000");
+    compact["changes"]["cleanup.policy"] = "compact".into();
+    browser.change("configs/alter", compact);
     eventually("a shorter lag asks for the name", || {
         let mut request = lag("0");
         request["preview"] = true.into();

@@ -200,7 +200,7 @@ fn blank_values_are_ignored_and_invalid_ones_reported() {
     let ran = place.ask("SET 'ksql.fail.on.deserialization.error'='true'; SELECT a FROM odd");
     assert!(
         ran.code == Some(1)
-            && ran.out.is_empty()
+            && ran.out.starts_with(r#"{"error":"#)
             && ran.err.contains("cannot read odd, partition 0, offset 1"),
         "{ran:?}"
     );
@@ -324,7 +324,8 @@ fn a_script_may_have_standard_sql_and_a_server_points_to_the_topics_for_it() {
                   CAST(n AS word) w FROM o ORDER BY n LIMIT 1;";
     assert_eq!(place.ask(script).out, "{\"W\":\"1\"}\n");
     let ran = place.ask("SELECT n FROM app.orders-eu; SELECT n FROM app.orders-eu ORDER n;");
-    assert!(ran.code == Some(1) && ran.out.is_empty(), "{ran:?}");
+    let is_rejected = ran.out.starts_with(r#"{"error":{"code":"INVALID_STATEMENT""#);
+    assert!(ran.code == Some(1) && is_rejected, "{ran:?}");
 
     place.ok(
         "ottla sql $SERVER \"CREATE STREAM s (n INT) WITH (KAFKA_TOPIC='app.orders-eu', \
