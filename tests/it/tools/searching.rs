@@ -143,11 +143,11 @@ async fn a_tombstone_is_not_an_unreadable_record() {
     run_ok(call_at(&broker, "kafka-console-producer --topic t --input json").input(records)).await;
 
     for (flags, expected) in [
-        ("--where=.n|test(\"x\")", "9;"),
-        ("--select=.n|ascii_upcase", "3;"),
-        ("--select=.", "9;-1;"),
+        ("--where=.n|test(\"x\")", r#"9:{"n":"x"};"#),
+        ("--select=.n|ascii_upcase", r#"3:"X";"#),
+        ("--select=.", r#"9:{"n":"x"};-1:;"#),
     ] {
-        let search = call_at(&broker, &format!("{ALL} --topic t --format %S;"));
+        let search = call_at(&broker, &format!("{ALL} --topic t --format %S:%s;"));
         let printed = stdout_and_stderr(search.argument(flags)).await;
         assert_eq!(printed, (expected.to_owned(), String::new()), "{flags}");
     }
