@@ -6,7 +6,7 @@ use regex::Regex;
 use test_support::broker::Broker;
 use test_support::call::call;
 
-use super::session;
+use super::{call_at, run_ok, session};
 
 /// Replaces rates, latencies and timestamps with N.
 fn mask_numbers(text: &str) -> String {
@@ -519,4 +519,19 @@ async fn end_to_end_latency_is_measured() {
         masked_session(&broker, &[line]).await,
         format!("$ {line}\n{{\"type\":\"total\",\"records\":5,\"latencyMs\":{latencies}}}\n")
     );
+}
+
+#[tokio::test]
+async fn kafkas_name_sends_the_bytes_of_a_payload_file() {
+    let broker = Broker::start();
+    let folder = tempfile::tempdir().expect("a directory");
+    std::fs::write(folder.path().join("latin1"), b"M\xfcller\n").expect("written");
+
+    let send = "kafka-producer-perf-test|--topic|t|--num-records|1|--throughput|-1|\
+                --payload-file|latin1";
+    run_ok(call_at(&broker, send).within(folder.path())).await;
+
+    let read = "kafka-console-consumer|--topic|t|--from-beginning|--max-messages|1";
+    let output = call_at(&broker, read).output().await;
+    assert_eq!(output.stdout, b"M\xfcller\n");
 }

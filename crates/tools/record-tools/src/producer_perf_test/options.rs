@@ -424,7 +424,7 @@ fn payloads(
         Err(error) => return Err(Failure::new(format!("cannot read {path}: {error}")).into()),
     };
 
-    let content = if delimiter == "\n" && !session.compat() && !session.is_script() {
+    let content = if delimiter == "\n" && session.is_ottla_command() {
         let text = session
             .encoding()
             .convert(&content)
