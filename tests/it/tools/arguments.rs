@@ -254,6 +254,10 @@ async fn arguments_that_make_a_command_do_nothing_are_reported() {
             "'orders' ignored; did you mean --topic orders?",
         ),
         (
+            "ottla get-offsets orders",
+            "unexpected argument 'orders'; did you mean --topic orders?",
+        ),
+        (
             "kafka-get-offsets --offsets 1",
             "--offsets has no effect: each partition",
         ),

@@ -176,6 +176,11 @@ fn check_stray_words(
             suggestion = format!("; did you mean --topic {word}?");
         }
 
+        // The word may be meant to narrow the command down, as a topic or a partition would.
+        if session.is_ottla_command() {
+            return Err(Usage(format!("unexpected argument '{word}'{suggestion}")));
+        }
+
         session.warn_unless_scripted(format_args!(
             "unexpected argument '{word}' ignored{suggestion}"
         ));
