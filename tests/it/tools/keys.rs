@@ -57,8 +57,8 @@ async fn partitions(broker: &Broker, arguments: &str, input: &str) -> String {
 async fn keys_follow_the_partitioner_that_fits_the_topic() {
     let broker = Broker::start();
     for (name, keys) in [("crc32", CRC32), ("fnv1a", FNV1A)] {
-        // The last key is new to the topic.
-        create_with_keys(&broker, name, &keys[..3]).await;
+        // The other keys are new to the topic.
+        create_with_keys(&broker, name, &keys[..1]).await;
         let expected = String::from_iter(keys.map(|(_, partition)| partition.to_string()));
 
         let parsed = "--reader-property parse.key=true --reader-property key.separator=,";
@@ -186,17 +186,14 @@ async fn no_old_value_survives_after_partitions_were_added() {
 }
 
 #[tokio::test]
-async fn a_large_topic_gets_one_tombstone_only_if_its_oldest_keys_fit() {
+async fn a_topic_that_is_larger_than_the_sample_gets_tombstones_everywhere() {
     let broker = Broker::start();
-    export_of(&broker, "many", 3, "", &keyed_lines(0, 1000)).await;
-    export_of(&broker, "hot", 3, "", &"k0:v\n".repeat(1000)).await;
-
-    assert_eq!(partitions(&broker, "many --tombstone", "k0").await.len(), 1);
-    assert_eq!(partitions(&broker, "hot --tombstone", "k0").await, "012");
+    export_of(&broker, "t", 3, "", &keyed_lines(0, 1000)).await;
+    assert_eq!(partitions(&broker, "t --tombstone", "k0").await, "012");
 
     // The copies of a tombstone are no reason to refuse an import with the same partitions.
-    let export = consume(&broker, "hot --output json").await;
-    run_ok(produce(&broker, "many --input json", &export)).await;
+    let export = consume(&broker, "t --output json").await;
+    run_ok(produce(&broker, "t --input json", &export)).await;
 }
 
 #[tokio::test]

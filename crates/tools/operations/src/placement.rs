@@ -24,8 +24,6 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_PARTITIONS: usize = 32;
 /// How many offsets are sampled at each end of a partition.
 const OFFSETS_PER_END: i64 = 100;
-/// Adding partitions moves at least every other key, so this many do not all stay by chance.
-const MIN_OLDEST_KEYS: usize = 20;
 /// The fetch size per partition. A broker exceeds it to return at least one batch.
 const FETCH_BYTES: usize = 64 << 10;
 
@@ -93,9 +91,6 @@ pub struct KeySample {
     keys: BTreeMap<Vec<u8>, BTreeMap<i32, Newest>>,
     /// Whether no record of the topic was left out.
     is_complete: bool,
-    /// Whether it has all keys or many of the oldest from each sampled partition. If those fit a
-    /// partitioner, no key is left from a time with fewer partitions.
-    pub(crate) has_oldest_keys: bool,
 }
 
 impl KeySample {
@@ -150,8 +145,7 @@ impl KeySample {
         let (starts, ends) = tokio::join!(list(OffsetSpec::Earliest), list(OffsetSpec::Latest));
 
         let mut unread = BTreeMap::new();
-        let has_all_leaders = starts.len() == self.partition_count;
-        let mut is_each_partition_read = has_all_leaders;
+        let mut is_each_partition_read = starts.len() == self.partition_count;
         for ((partition, start), end) in starts.into_iter().zip(ends.into_values()) {
             let offsets = start?.offset..end?.offset;
             if offsets.is_empty() {
@@ -168,15 +162,9 @@ impl KeySample {
         let oldest = |offsets: &Range<i64>| offsets.start;
         let newest = |offsets: &Range<i64>| offsets.start.max(offsets.end - OFFSETS_PER_END);
         self.fetch(cluster, topic, &mut unread, oldest).await?;
-        let has_many_keys = |partition: &i32| {
-            let keys = self.places().filter(|(_, found)| found == partition);
-            keys.count() >= MIN_OLDEST_KEYS
-        };
-        let has_oldest_keys = has_all_leaders && unread.keys().all(has_many_keys);
-
         self.fetch(cluster, topic, &mut unread, newest).await?;
+
         self.is_complete = is_each_partition_read && unread.is_empty();
-        self.has_oldest_keys = has_oldest_keys || self.is_complete;
         Ok(())
     }
 
@@ -290,17 +278,17 @@ impl KeySample {
         Partitioner::ALL.into_iter().filter(fits).collect()
     }
 
-    /// Returns whether the odds against a partitioner fitting by chance are at least `odds`.
-    pub(crate) fn has_odds_of(&self, odds: usize) -> bool {
+    /// Returns whether the sample is so large that no partitioner fits it by chance.
+    fn is_conclusive(&self) -> bool {
         let keys = u32::try_from(self.key_count()).unwrap_or(u32::MAX);
-        self.partition_count.saturating_pow(keys) >= odds
+        self.partition_count.saturating_pow(keys) >= MIN_ODDS
     }
 
     /// Returns the partitioner that a new key should follow. Java's is the default, so it only has
     /// to fit, whereas another one also needs a conclusive sample.
     pub fn partitioner(&self) -> Option<Partitioner> {
         let first = *self.fitting().first()?;
-        (first == Partitioner::JAVA || self.has_odds_of(MIN_ODDS)).then_some(first)
+        (first == Partitioner::JAVA || self.is_conclusive()).then_some(first)
     }
 }
 
@@ -318,7 +306,7 @@ impl ImportCheck {
     pub fn new(sample: KeySample, has_smaller_source: bool) -> ImportCheck {
         ImportCheck {
             fitting: sample.fitting(),
-            is_conclusive: sample.has_odds_of(MIN_ODDS),
+            is_conclusive: sample.is_conclusive(),
             sample,
             has_smaller_source,
         }

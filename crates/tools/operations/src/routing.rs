@@ -3,8 +3,7 @@
 //! A record replaces or deletes its key only in its own partition. Which one that is depends on the
 //! client that wrote the key, and on how many partitions the topic had then.
 //!
-//! Invariant: a tombstone goes to a single partition only if the sample rules out added partitions.
-//! Copies are the last resort: a consumer that merges partitions may read one after a newer value.
+//! Invariant: a tombstone goes to a single partition only if the sample has the whole topic.
 
 use ottla_client_core::KeyHash;
 use ottla_client_core::admin::Admin;
@@ -12,9 +11,6 @@ use ottla_client_core::cluster::Cluster;
 
 use crate::placement::{KeySample, Partitioner, SampleError};
 use crate::produce;
-
-/// A partitioner other than Java's is followed if the odds against a coincidence are this high.
-const MIN_ODDS: usize = 100;
 
 /// Where a record goes.
 #[derive(Debug, PartialEq, Eq)]
@@ -41,10 +37,8 @@ pub struct KeyRouter {
     sample: KeySample,
     /// The hash for new keys, unless it is Java's.
     hash: Option<KeyHash>,
-    /// Whether that hash has placed all sampled keys, and those include enough of the oldest.
-    is_proven: bool,
-    /// Whether a sampled key goes to the partitions that have it, whatever its hash.
-    follows_keys: bool,
+    /// Whether that hash has placed every sampled key.
+    fits: bool,
     /// It is false if the configs cannot be read, or make no difference.
     is_compacted: bool,
     update_error: Option<RouteError>,
@@ -55,7 +49,7 @@ impl KeyRouter {
     pub async fn for_topic(cluster: &Cluster, topic: &str) -> KeyRouter {
         let (sample, error) = KeySample::take(cluster, topic).await;
 
-        let is_proven = sample.has_oldest_keys && sample.partitioner().is_some();
+        let is_proven = sample.is_complete() && !sample.fitting().is_empty();
         let is_readable = sample.key_count() > 0 || error.is_some();
         let is_compacted = is_readable
             && !is_proven
@@ -65,23 +59,19 @@ impl KeyRouter {
     }
 
     fn new(sample: KeySample, error: Option<SampleError>, is_compacted: bool) -> KeyRouter {
-        let first_fitting = sample.fitting().first().copied();
-        let fitting = first_fitting
-            .filter(|first| *first == Partitioner::JAVA || sample.has_odds_of(MIN_ODDS));
+        let fitting = sample.fitting().first().copied();
         let partitioner = fitting.unwrap_or_else(|| most_used(&sample));
 
         let update_error = match error {
             _ if !is_compacted => None,
             Some(error) if sample.key_count() == 0 => Some(RouteError::Unreadable(error)),
-            _ if first_fitting.is_none() && !sample.is_complete() => Some(RouteError::NothingFits),
+            _ if fitting.is_none() && !sample.is_complete() => Some(RouteError::NothingFits),
             _ => None,
         };
 
         KeyRouter {
             hash: (partitioner != Partitioner::JAVA).then_some(partitioner.hash),
-            is_proven: fitting.is_some() && sample.has_oldest_keys,
-            // After partitions were added, the other producers of an ordinary topic hash anew too.
-            follows_keys: fitting.is_none() && (is_compacted || first_fitting.is_some()),
+            fits: fitting.is_some(),
             is_compacted,
             update_error,
             sample,
@@ -97,7 +87,8 @@ impl KeyRouter {
             return Err(error);
         }
 
-        if self.follows_keys {
+        // After partitions were added, the other producers of an ordinary topic hash anew too.
+        if self.is_compacted && !self.fits {
             let partitions: Vec<i32> = self.sample.partitions_of(key).collect();
             if !partitions.is_empty() {
                 return Ok(Route::Each(partitions));
@@ -114,7 +105,7 @@ impl KeyRouter {
         let count = self.sample.partition_count();
         if count < 2 {
             Route::Default
-        } else if self.is_proven && !key.is_empty() {
+        } else if self.fits && self.sample.is_complete() && !key.is_empty() {
             Route::One(self.hash.unwrap_or(KeyHash::Murmur2).partition(key, count))
         } else {
             Route::Each((0..).take(count).collect())
@@ -155,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sample_without_the_oldest_keys_places_values_but_no_tombstones() {
+    fn a_partial_sample_places_values_but_no_tombstones() {
         let by_crc32 = || Route::One(KeyHash::Crc32.partition(b"k", 12));
         let everywhere = Route::Each((0..12).collect());
 

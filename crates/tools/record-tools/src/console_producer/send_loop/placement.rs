@@ -38,7 +38,7 @@ impl SendLoop<'_> {
             );
             Failure::new(problem).advise(
                 "delete the keys with --tombstone, then send them with --partitioner murmur2 or \
-                 that of the topic's producers",
+                 that of the topic's producers, until compaction has removed the old values",
             )
         })
     }
