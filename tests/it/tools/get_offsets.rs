@@ -93,4 +93,8 @@ async fn missing_items_are_reported_and_the_rest_is_shown() {
          ! kafka-get-offsets: 1769848200 looks like seconds, but a number counts milliseconds \
          since 1970; did you mean 1769848200000 (2026-01-31T08:30:00+00:00)?\n"
     );
+
+    let seconds = "ottla get-offsets|--topic|orders|--time|1769848200";
+    let refused = super::call_at(&broker, seconds).output().await;
+    assert_eq!(refused.status.code(), Some(2), "{refused:?}");
 }

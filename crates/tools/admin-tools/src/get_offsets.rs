@@ -187,9 +187,11 @@ fn offset_spec(session: &mut Session, asked: &str) -> anyhow::Result<OffsetSpec>
     }
 
     if let Ok(timestamp) = asked.parse::<i64>() {
-        // Kafka's tool accepts any number and this tool is read-only, so a warning is enough.
-        if let Some(doubt) = time::wrong_unit_hint(asked).filter(|_| !session.compat()) {
-            session.warn(doubt);
+        // Kafka's tool accepts any number, and scripts may rely on that.
+        match time::wrong_unit_hint(asked) {
+            Some(doubt) if session.is_ottla_command() => return Err(Usage::new(doubt).into()),
+            Some(doubt) if !session.compat() => session.warn(doubt),
+            _ => {}
         }
         return Ok(OffsetSpec::Timestamp(timestamp));
     }
