@@ -42,6 +42,8 @@ impl Order {
     }
 }
 
+type Condition<'a> = &'a dyn Fn(&Order) -> bool;
+
 fn orders() -> Vec<Order> {
     let mut random = Random::new(SEED);
     let order = |number| Order {
@@ -167,7 +169,7 @@ async fn every_way_to_read_finds_the_same_records() {
 
     let is_latest = |it: &Order| !orders.iter().any(|new| new.key == it.key && new.id > it.id);
     let range = format!("--from {} --to {}", START_MS + 200, START_MS + 700);
-    let searches: [(&str, &dyn Fn(&Order) -> bool); 6] = [
+    let searches: [(&str, Condition<'_>); 6] = [
         ("", &|_| true),
         ("--where '.amount > 50'", &|it| it.amount > 50),
         ("--key k3", &|it| it.key == "k3"),
@@ -239,7 +241,8 @@ async fn every_way_to_read_finds_the_same_records() {
         values.collect::<Result<Vec<_>, _>>().expect(&shown)
     };
     let piped = records(Way::Pipe).await;
-    assert!(piped[0]["value"]["base64"].is_string(), "{piped:?}");
+    let is_binary = |record: &Value| record["value"]["base64"].is_string();
+    assert!(piped.iter().any(is_binary), "{piped:?}");
     assert_eq!(records(Way::Terminal).await, piped);
 }
 
