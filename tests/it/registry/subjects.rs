@@ -33,6 +33,7 @@ async fn every_input_is_encoded_unless_it_has_its_bytes_already() {
     let (key, value) = ("\0\0\0\0\x01\x06Ada", "\0\0\0\0\x02\x06Ada");
     let keyed = format!("Ada={ADA}");
     let decoded = format!(r#"{{"offset":0,"key":"k","value":{ADA},"valueSchemaId":9}}"#);
+    let by_hand = format!(r#"{{"key":"k","value":{ADA}}}"#);
     let exported = r#"{"offset":0,"key":"k","value":"v"}"#;
 
     let mut expected = String::new();
@@ -46,6 +47,7 @@ async fn every_input_is_encoded_unless_it_has_its_bytes_already() {
         ("t -k Ada --value-serializer string", "v", key, "v"),
         ("t -k k --plain-keys", ADA, "k", value),
         ("t --input json", &decoded, "k", value),
+        ("t --input json", &by_hand, "k", value),
         ("t --input json", exported, "k", "v"),
     ] {
         run_ok(produce(&broker, &registry.url, flags, input)).await;
@@ -70,9 +72,11 @@ async fn nothing_bypasses_a_subject_or_a_registry_that_is_down() {
 
     let (up, down) = (&registry.url, &format!("http://{}", free_address()));
     let decoded = format!(r#"{{"value":{ADA},"valueSchemaId":1}}"#);
+    let by_hand = format!(r#"{{"value":{ADA}}}"#);
     for (url, flags, input, words) in [
         (up, "t", ADA, "ottla runs no rules"),
         (up, "t --input json", &decoded, "ottla runs no rules"),
+        (up, "t --input json", &by_hand, "ottla runs no rules"),
         (up, "plain --input json", &decoded, "it was decoded"),
         (up, "-f %t,%s", "t,v", "has the subject t-value"),
         (down, "plain", "v", "--value-serializer string"),
@@ -83,6 +87,7 @@ async fn nothing_bypasses_a_subject_or_a_registry_that_is_down() {
     assert_eq!(stored(&broker, "t").await, "");
 
     for (url, flags, input) in [
+        (up, "plain --input json", r#"{"value":[]}"#),
         (up, "plain", "v"),
         (up, "-f %t,%s", "plain,v"),
         (down, "plain --value-serializer string", "v"),
@@ -90,5 +95,8 @@ async fn nothing_bypasses_a_subject_or_a_registry_that_is_down() {
     ] {
         run_ok(produce(&broker, url, flags, input)).await;
     }
-    assert_eq!(stored(&broker, "plain").await, "=v;".repeat(4));
+    assert_eq!(
+        stored(&broker, "plain").await,
+        "=[];".to_owned() + &"=v;".repeat(4)
+    );
 }

@@ -294,6 +294,15 @@ pub(crate) fn read(
     line: u64,
     by_schema: [bool; 2],
 ) -> Result<ParsedRecord, RecordJsonError> {
+    read_with_forms(text, line, by_schema).map(|(record, _)| record)
+}
+
+/// Like [`read`], but also returns whether the key and the value were JSON instead of bytes.
+pub(crate) fn read_with_forms(
+    text: &[u8],
+    line: u64,
+    by_schema: [bool; 2],
+) -> Result<(ParsedRecord, [bool; 2]), RecordJsonError> {
     let at = LineContext { line };
     let syntax = |error: serde_json::Error| RecordJsonError::Syntax {
         line,
@@ -327,6 +336,7 @@ pub(crate) fn read(
     let mut was_decoded = [false; 2];
     let is_exported = fields.iter().any(|(field, _)| field == "offset");
     let mut holds_bytes = [false; 2];
+    let mut holds_json = [false; 2];
     let mut seen = [false; FIELDS.len()];
 
     for (field, value) in fields {
@@ -347,8 +357,9 @@ pub(crate) fn read(
         }
 
         if let Some(part) = ["key", "value"].iter().position(|part| *part == name) {
+            holds_json[part] = is_json(&value);
             holds_bytes[part] =
-                !is_json(&value) && (value.is_object() || (value.is_string() && is_exported));
+                !holds_json[part] && (value.is_object() || (value.is_string() && is_exported));
         }
 
         match name {
@@ -423,7 +434,7 @@ pub(crate) fn read(
 
     // The value is required, so that a mistake cannot produce a tombstone.
     if has_value {
-        Ok(record)
+        Ok((record, holds_json))
     } else {
         Err(RecordJsonError::Missing {
             line,

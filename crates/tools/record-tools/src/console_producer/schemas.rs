@@ -146,7 +146,7 @@ pub(super) struct SchemaChoice {
     pub(super) codec: CodecOptions,
     /// Whether the schema is only implied, so the data is sent unencoded if its subject is missing.
     pub(super) is_optional: bool,
-    /// Whether it is loaded only for an imported record that is marked as decoded.
+    /// Whether it is loaded only for an imported record that is decoded, or written as JSON.
     pub(super) is_on_demand: bool,
 }
 

@@ -61,8 +61,8 @@ impl SendLoop<'_> {
     }
 
     /// Parses a JSON record, and tells the encoder which of its parts are stored bytes. A part that
-    /// is marked as decoded gets its serializer or the topic's subject. The inner error means
-    /// invalid input.
+    /// is marked as decoded gets its serializer or the topic's subject, which also applies to one
+    /// that is written as JSON. The inner error means invalid input.
     async fn read_json(
         &mut self,
         session: &mut Session,
@@ -72,8 +72,8 @@ impl SendLoop<'_> {
         let request = self.request;
         let mut by_schema = self.has_schema;
 
-        let mut parsed = loop {
-            let parsed = record_json::read(text, line, by_schema);
+        let parsed = loop {
+            let parsed = record_json::read_with_forms(text, line, by_schema);
             let Err(RecordJsonError::Invalid { field, reason, .. }) = &parsed else {
                 break parsed;
             };
@@ -89,19 +89,8 @@ impl SendLoop<'_> {
                 schemas.accepts_bytes[index]
             } else if !reason.starts_with(WAS_DECODED) {
                 false
-            } else if schemas.serializers[index].is_some() {
-                true
-            } else if request.topic.is_some() {
-                let encoder = self
-                    .encoder
-                    .get_or_insert_with(|| RecordEncoder::new(schemas));
-                if !encoder.has_schema()[index] {
-                    self.progress.hide();
-                    Box::pin(encoder.load(session, index, request.topic.as_deref())).await?;
-                }
-                encoder.has_schema()[index]
             } else {
-                false
+                schemas.serializers[index].is_some() || self.has_subject(session, index).await?
             };
             if !has_other_form {
                 break parsed;
@@ -109,8 +98,18 @@ impl SendLoop<'_> {
             by_schema[index] = !by_schema[index];
         };
 
+        let (mut record, holds_json) = match parsed {
+            Ok(parsed) => parsed,
+            Err(error) => return Ok(Err(error)),
+        };
+        for index in 0..2 {
+            if holds_json[index] && !by_schema[index] {
+                by_schema[index] = self.has_subject(session, index).await?;
+            }
+        }
+
         // A serializer reads the text that a deserializer has printed, without the quotes of JSON.
-        if let (Ok(record), Some(schemas)) = (&mut parsed, &request.schemas) {
+        if let Some(schemas) = &request.schemas {
             for (index, part) in [&mut record.key, &mut record.value].into_iter().enumerate() {
                 if by_schema[index]
                     && schemas.serializers[index].is_some()
@@ -125,7 +124,25 @@ impl SendLoop<'_> {
         if let Some(encoder) = &mut self.encoder {
             encoder.is_current_raw = [!by_schema[0] && request.key.is_none(), !by_schema[1]];
         }
-        Ok(parsed)
+        Ok(Ok(record))
+    }
+
+    /// Returns whether the topic has a subject for its keys or values, which the first call loads.
+    async fn has_subject(&mut self, session: &mut Session, index: usize) -> anyhow::Result<bool> {
+        let request = self.request;
+        let (Some(schemas), Some(topic)) = (&request.schemas, &request.topic) else {
+            return Ok(false);
+        };
+
+        let encoder = self
+            .encoder
+            .get_or_insert_with(|| RecordEncoder::new(schemas));
+        let is_first = !std::mem::replace(&mut self.has_sought_subject[index], true);
+        if is_first && !encoder.has_schema()[index] {
+            self.progress.hide();
+            Box::pin(encoder.load(session, index, Some(topic))).await?;
+        }
+        Ok(encoder.has_schema()[index])
     }
 
     /// Sends the records that [`JsonRecordSplitter`] has collected.

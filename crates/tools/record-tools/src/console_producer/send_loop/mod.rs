@@ -65,6 +65,7 @@ pub(super) struct SendLoop<'a> {
     encoder: Option<RecordEncoder<'a>>,
     /// Whether keys and values are JSON that a schema encodes, without a mark that says so.
     has_schema: [bool; 2],
+    has_sought_subject: [bool; 2],
     pacer: Option<Pacer>,
 
     pub(super) deliveries: Deliveries,
@@ -118,6 +119,7 @@ impl<'a> SendLoop<'a> {
             has_schema: encoder
                 .as_ref()
                 .map_or([false; 2], RecordEncoder::has_schema),
+            has_sought_subject: [false; 2],
             encoder,
             pacer: request.rate.map(Pacer::new),
             deliveries,
