@@ -95,6 +95,6 @@ async fn missing_items_are_reported_and_the_rest_is_shown() {
     );
 
     let seconds = "ottla get-offsets|--topic|orders|--time|1769848200";
-    let refused = super::call_at(&broker, seconds).output().await;
+    let refused = call_at(&broker, seconds).output().await;
     assert_eq!(refused.status.code(), Some(2), "{refused:?}");
 }
