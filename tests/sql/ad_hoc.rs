@@ -324,7 +324,9 @@ fn a_script_may_have_standard_sql_and_a_server_points_to_the_topics_for_it() {
                   CAST(n AS word) w FROM o ORDER BY n LIMIT 1;";
     assert_eq!(place.ask(script).out, "{\"W\":\"1\"}\n");
     let ran = place.ask("SELECT n FROM app.orders-eu; SELECT n FROM app.orders-eu ORDER n;");
-    let is_rejected = ran.out.starts_with(r#"{"error":{"code":"INVALID_STATEMENT""#);
+    let is_rejected = ran
+        .out
+        .starts_with(r#"{"error":{"code":"INVALID_STATEMENT""#);
     assert!(ran.code == Some(1) && is_rejected, "{ran:?}");
 
     place.ok(
