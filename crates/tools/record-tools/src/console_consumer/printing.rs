@@ -63,7 +63,7 @@ pub(crate) fn parse_output_options(
     let mut searched = [false; 2];
     let is_json = session.format() == Format::Json && class.is_none() && !options.has("format");
     search.is_exported = is_json;
-    if !is_json {
+    if !is_json && !options.has("output") {
         session.omit_json_error();
     }
 
