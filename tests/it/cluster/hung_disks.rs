@@ -195,7 +195,9 @@ fn a_stalled_leader_stays_until_every_in_sync_follower_has_its_records() {
     let [first, second, third] = [1, 2, 3].map(|id| cluster.take(id));
     let blocking_dir = cluster.dir.path().join("a-1/blocked-0");
     wait_until("all brokers copy", || {
-        blocking_dir.exists() && is_acknowledged(&first, 0)
+        blocking_dir.exists()
+            && is_acknowledged(&first, 0)
+            && leaders_and_isrs(&first)[&0].1 == [1, 2, 3]
     });
 
     // The first record answers a fetch that broker 3 may have sent before its pause.
