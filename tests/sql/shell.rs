@@ -319,7 +319,7 @@ fn a_query_that_outgrows_its_memory_spills_unless_it_follows_its_topics() {
         let ran = ask(&format!("{query} EMIT CHANGES"));
         assert!(
             ran.code == Some(1)
-                && ran.out.is_empty()
+                && ran.out.starts_with(r#"{"error":"#)
                 && ran.err.contains("needs more than 1 MB of memory"),
             "{query}: {ran:?}"
         );

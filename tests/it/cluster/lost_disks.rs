@@ -141,7 +141,7 @@ async fn the_election_that_health_recommends_keeps_the_survivors_records() {
         .expect("a command")
         .split(' ')
         .collect();
-    tool(command[0], &command[1..]);
+    tool(command[0], &[&command[1..], &["--yes"]].concat());
     await_output(&cluster, "ottla consume t", |said| {
         said == "first\nsecond\n"
     });

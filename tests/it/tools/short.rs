@@ -313,7 +313,7 @@ async fn errors_use_the_command_syntax_that_was_typed() {
 }
 
 #[tokio::test]
-async fn existing_command_lines_keep_their_behavior() {
+async fn a_verb_beside_kafkas_action_is_ignored_only_like_kafka() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
 
@@ -334,7 +334,11 @@ async fn existing_command_lines_keep_their_behavior() {
                 (output.status.success(), output.stdout)
             };
             let (ours, kafkas) = tokio::join!(output("ottla "), output("kafka-"));
-            assert!(ours.0 && ours == kafkas, "{line}");
+            let expected = match compat {
+                "" => (false, Vec::new()),
+                _ => kafkas.clone(),
+            };
+            assert!(kafkas.0 && ours == expected, "{line}");
         }
     }
 
