@@ -32,7 +32,7 @@ export const stateSteps = {
 
   async 'token, empty cluster and lost broker'() {
     const broker = await serve([]);
-    const link = await ui(broker.address, '--timeout', '2000');
+    const link = await ui(broker.address, '--timeout', '2s');
     const visitor = await Visitor.of(link.split('#')[0]);
     visitor.isRefusalExpected = true;
     await visitor.fill({ 'Link or token': 'wrong' });
