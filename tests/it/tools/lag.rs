@@ -52,7 +52,7 @@ async fn start_with_lagging_group() -> (Broker, Admin) {
 }
 
 /// Joins a group as its only member, which has these partitions of a topic and commits nothing.
-fn join(broker: &Broker, group: &str, topic: &str, partitions: &[i32]) {
+pub(super) fn join(broker: &Broker, group: &str, topic: &str, partitions: &[i32]) {
     let name = [&(topic.len() as i16).to_be_bytes(), topic.as_bytes()].concat();
     let one_topic = b"\0\0\0\0\0\x01".as_slice();
     let no_user_data = [0xff; 4].as_slice();

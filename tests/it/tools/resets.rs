@@ -74,6 +74,16 @@ async fn a_reset_defaults_to_all_partitions_of_the_groups_topics() {
 }
 
 #[tokio::test]
+async fn a_group_without_offsets_cannot_be_shifted() {
+    let broker = start().await;
+    super::lag::join(&broker, "new", "orders", &[0]);
+
+    assert_eq!(reset(&broker, "new|-p|3|--to-latest").await, "orders:3=3");
+    let shift = call_at(&broker, "ottla groups reset|new|--shift-by|1");
+    assert_fails(shift, "group 'new' has no offsets").await;
+}
+
+#[tokio::test]
 async fn a_name_close_to_another_groups_needs_consent() {
     let broker = start().await;
 

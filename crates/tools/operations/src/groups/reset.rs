@@ -400,21 +400,21 @@ impl Reset {
         };
 
         // A partition without an offset has nothing to keep or to shift.
-        if numbers.is_none() && target.is_some_and(ResetTarget::needs_committed) {
+        let only_committed = numbers.is_none() && target.is_some_and(ResetTarget::needs_committed);
+        if !only_committed && let Description::Consumer(group) = group {
+            known.extend(group.members.iter().flat_map(|it| &it.assignment).cloned());
+        }
+        if known.is_empty() && !self.groups.is_all() {
+            return Err(GroupError::NoTopics(id.to_owned()));
+        }
+        if only_committed {
             return Ok(known);
         }
 
-        if let Description::Consumer(group) = group {
-            known.extend(group.members.iter().flat_map(|it| &it.assignment).cloned());
-        }
         let topics = Topics {
             whole: topic_names(&known),
             ..Topics::default()
         };
-        if topics.is_empty() && !self.groups.is_all() {
-            return Err(GroupError::NoTopics(id.to_owned()));
-        }
-
         let mut partitions = topics.resolve(admin).await?;
         let Some(numbers) = numbers else {
             return Ok(partitions);
