@@ -19,10 +19,8 @@ impl SendLoop<'_> {
         if let Err(error) = reject_nul(line, self.line) {
             return Ok(Err(error));
         }
-        if let Err(error) = session.encoding().validate(line, self.line)
-            && !kcat::is_export(line)
-        {
-            return Ok(Err(error.into()));
+        if let Err(error) = check_encoding(session, line, self.line) {
+            return Ok(Err(error));
         }
 
         if self.json_splitter.is_empty() {
@@ -163,10 +161,8 @@ impl SendLoop<'_> {
             }
 
             // The fragments of a long line can end within a character, so they were not checked.
-            if let Err(error) = session.encoding().validate(&text, line)
-                && !kcat::is_export(&text)
-            {
-                return Ok(Err(error.into()));
+            if let Err(error) = check_encoding(session, &text, line) {
+                return Ok(Err(error));
             }
 
             let record = match self.read_json(session, &text, line).await? {
@@ -212,6 +208,14 @@ impl SendLoop<'_> {
         self.send_record(session, record, Some(exported_from))
             .await?;
         Ok(Ok(()))
+    }
+}
+
+/// Rejects text that is not in the input's encoding. `kcat -J` writes binary data as it is.
+fn check_encoding(session: &Session, text: &[u8], line: u64) -> anyhow::Result<()> {
+    match session.encoding().validate(text, line) {
+        Err(error) if !kcat::is_export(text) => Err(error.into()),
+        _ => Ok(()),
     }
 }
 
