@@ -473,7 +473,7 @@ mod tests {
             assert!(parse(text).is_err(), "{text}");
         }
 
-        for (text, cure) in [
+        for (text, advice) in [
             (
                 "yesterday 02:30",
                 "forward; write 2026-03-29T01:30:00+01:00 or 2026-03-29T03:30:00+02:00",
@@ -484,7 +484,7 @@ mod tests {
             ),
         ] {
             let error = parse(text).unwrap_err();
-            assert!(error.ends_with(cure), "{error}");
+            assert!(error.ends_with(advice), "{error}");
         }
         assert!(parse_past_time("tomorrow", now_ms, "--all").is_err());
     }
